@@ -24,8 +24,8 @@ use crate::users::user::{User, Users};
 
 /// User name of the server's internal clients.
 const OWN_NAME: &str = "highwater";
-/// PBKDF2 iterations for the internal login. A random 256-bit secret needs only the standard's
-/// minimum.
+/// PBKDF2 iteration count for the password of the server's internal clients. The minimum that RFC
+/// 7677 allows is enough, because the password is 256 random bits.
 const OWN_ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).unwrap();
 
 /// Authenticates a listener's clients and authorizes their operations.
@@ -38,7 +38,7 @@ pub struct Access {
 
 #[derive(Debug)]
 enum LoginMode {
-    /// No authentication: every client is this principal.
+    /// Clients do not log in. Every client is treated as this principal.
     Unlocked(Principal),
     /// Only the server's internal clients can log in.
     Own,
@@ -50,7 +50,7 @@ enum LoginMode {
 #[derive(Debug)]
 struct Seen {
     stamp: Option<Stamp>,
-    /// Error code of the last read, if it failed. An I/O error may be temporary.
+    /// The error code if the last attempt to read the users file failed.
     unread: Option<&'static str>,
 }
 
@@ -84,7 +84,8 @@ impl Access {
         Self { kind, contents, attempts: LoginRateLimit::default() }
     }
 
-    /// Treats every client as the server itself. Intended for a log embedded in a program.
+    /// Creates an `Access` that requires no login and gives every client the server's own
+    /// permissions. Intended for a log that is embedded in another program.
     pub fn trusted() -> Self {
         Self::with(LoginMode::Unlocked(Principal::Server), Contents::default())
     }
@@ -94,8 +95,8 @@ impl Access {
         Self::with(LoginMode::Unlocked(Principal::Anonymous), Contents::default())
     }
 
-    /// Creates an `Access` that accepts only a newly generated internal login, and returns both.
-    /// That login authenticates as the server itself.
+    /// Creates an `Access` that admits only the server's internal clients. Also returns the newly
+    /// generated credentials with which those clients log in.
     pub fn private() -> (Self, OwnLogin) {
         let secret = Zeroizing::new(URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
         let password = Password::new(secret.as_bytes());
@@ -132,11 +133,14 @@ impl Access {
         }
     }
 
-    /// Reloads the users file if it has changed, and returns whether it did. If the file cannot be
-    /// read, the previous users stay in effect. An I/O error is retried on each call.
+    /// Reloads the users file if it has changed. Returns true if the users were reloaded.
+    ///
+    /// If the file cannot be read, the previous users stay in effect. After an I/O error, each call
+    /// tries again.
     ///
     /// # Errors
-    /// Fails once per change of the file, if it cannot be read.
+    /// Fails if the changed file cannot be read. The error is returned only once for each change of
+    /// the file.
     pub fn refresh(&self) -> Result<bool, AccessError> {
         let LoginMode::Users(file, seen) = &self.kind else { return Ok(false) };
         let mut seen = seen.lock();
@@ -193,8 +197,10 @@ impl Access {
         Some(self.principal(&user.name))
     }
 
-    /// Verifies a user name and password. An unknown name takes as long as a known one. The check
-    /// uses milliseconds of CPU time, so call it where blocking is allowed.
+    /// Verifies a user name and password, and returns the user's principal if they are valid.
+    ///
+    /// An unknown name takes as long as a known one, so timing does not reveal which users exist.
+    /// The check uses milliseconds of CPU time, so call it where blocking is allowed.
     pub fn check(&self, name: &str, password: &Password) -> Option<Principal> {
         let contents = Arc::clone(&self.contents.read());
         let user = contents.users.get(name).filter(|user| !user.verifiers.is_empty());
@@ -300,7 +306,8 @@ mod tests {
         assert!(plain(&access, b"\0ann\0secret of ann").is_ok());
     }
 
-    /// Fixing the mode changes neither the file's contents nor its modification time.
+    /// Checks that the users file is reloaded after `chmod`, which changes neither its contents nor
+    /// its modification time.
     #[test]
     fn file_is_reloaded_after_its_mode_is_fixed() {
         use std::os::unix::fs::PermissionsExt as _;

@@ -51,7 +51,7 @@ pub enum AccessError {
     Name {
         /// The rejected name.
         name: String,
-        /// The reason that it is invalid.
+        /// The reason that the user name is invalid.
         why: &'static str,
     },
     /// The grant cannot be parsed.
@@ -68,14 +68,15 @@ pub enum AccessError {
         /// The rejected label.
         label: String,
     },
-    /// The user already has a token with this label, or lacks the one that was named.
+    /// A token cannot be added because the user already has one with this label, or cannot be found
+    /// because the user has none with this label.
     #[error("user {name} {why} {label}")]
     Token {
         /// The user's name.
         name: String,
         /// The token's label.
         label: String,
-        /// The phrase that says which of the two cases applies.
+        /// Message text that states whether the token already exists or is missing.
         why: &'static str,
     },
     /// A certificate mapping rule is invalid.
@@ -83,13 +84,13 @@ pub enum AccessError {
     SubjectRule {
         /// The rejected rule.
         rule: String,
-        /// The reason that it is invalid.
+        /// The reason that the rule is invalid.
         why: String,
     },
     /// The password is unacceptable. The error does not quote it.
     #[error("the password {why}")]
     Password {
-        /// The reason that it is unacceptable.
+        /// The reason that the password is unacceptable.
         why: String,
     },
 }

@@ -70,7 +70,8 @@ fn plain_login(input: &[u8]) {
     }
 }
 
-/// The verifier of the user in RFC 7677's example, so that the corpus can contain that exchange.
+/// The password verifier of the user in RFC 7677's example, so that fuzz inputs can use that
+/// example's messages.
 static PENCIL: LazyLock<Verifier> = LazyLock::new(|| {
     let salt = [
         0x5b, 0x6d, 0x99, 0x68, 0x9d, 0x12, 0x35, 0x8e, 0xec, 0xa0, 0x4b, 0x14, 0x12, 0x36, 0xfa,

@@ -25,9 +25,11 @@ pub struct Session {
 #[derive(Clone)]
 enum Proof {
     Token(PresentedToken),
-    /// The user's verifiers at the time of the login.
+    /// A password login. Contains the user's password verifiers at the time of the login, so that a
+    /// password change can be detected.
     Password(Vec<Verifier>),
-    /// Expiry time in seconds since the Unix epoch.
+    /// The session is valid until this time, in seconds since the Unix epoch. It is the expiry of
+    /// the client certificate, or `i64::MAX` if no login is required.
     Until(i64),
 }
 
@@ -53,7 +55,8 @@ impl Session {
         Some(Self { access: access.clone(), principal, proof })
     }
 
-    /// Authenticates a user name and password. Takes as long as [`Access::check`].
+    /// Authenticates a user name and password. Returns `None` if they are invalid. Blocks for
+    /// milliseconds of CPU time, like [`Access::check`].
     pub fn of_password(access: &Arc<Access>, name: &str, password: &Password) -> Option<Self> {
         // Read the verifiers first, so that a concurrent password change invalidates the session.
         let verifiers = access.of_user(name, |user| user.verifiers.clone());

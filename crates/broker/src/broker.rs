@@ -1,4 +1,4 @@
-//! The running broker.
+//! Starts and stops a broker.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts a listener that serves Kafka clients from `log`. All brokers in front of one log must
-    /// share its `coordinator`.
+    /// Starts a listener that serves Kafka clients from `log`. All brokers that serve the same log
+    /// must be given the same `coordinator`.
     ///
     /// # Errors
     /// Fails if the address is in use, cannot be bound, or is not allowed by the configuration.

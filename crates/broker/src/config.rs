@@ -99,7 +99,7 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// The addresses that a listener without TLS and authentication may bind (rule A2).
+/// The addresses on which a broker may listen unless it has both TLS and authentication enabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reach {
     /// Loopback addresses only.
@@ -111,13 +111,14 @@ pub enum Reach {
 /// The policy for a Metadata request that names a nonexistent topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AutoCreate {
-    /// The client receives an error.
+    /// Topics are never created automatically. A Metadata request for a missing topic gets
+    /// `UNKNOWN_TOPIC_OR_PARTITION`.
     Never,
-    /// The topic is created if the request also allows auto-creation.
+    /// A missing topic is created if the Metadata request for it sets `allow_auto_topic_creation`.
     WhenAsked,
 }
 
-/// Bounds on connections, memory and time.
+/// A broker's limits on connections, request sizes and memory, and its timeouts.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Maximum number of open connections, like Kafka's `max.connections`.
@@ -150,7 +151,8 @@ pub struct Limits {
     pub login: Duration,
     /// Maximum time without progress while a request is read or a response is written.
     pub stall: Duration,
-    /// Minimum average transfer rate of a request or response, after a grace period of `stall`.
+    /// The minimum average rate at which a client must send a request or read a response. Each
+    /// transfer is allowed the time that this rate implies, plus the `stall` timeout.
     pub bytes_per_second: usize,
     /// Upper limit on the time that a Fetch waits for data, regardless of its `max_wait_ms`.
     pub fetch_wait: Duration,

@@ -62,7 +62,8 @@ pub(crate) fn turned_away() {
     counter!("highwater_kafka_connections_refused_total").increment(1);
 }
 
-/// Counts a connection that was evicted for a new one before its first request.
+/// Counts a connection that was closed to make room for a new one, because it had not yet sent a
+/// request.
 pub(crate) fn replaced() {
     counter!("highwater_kafka_connections_replaced_total").increment(1);
 }

@@ -1,5 +1,5 @@
-//! Deduplicates the entries of a request. A response entry can be a hundred times larger than the
-//! name that requests it, so repeated names could otherwise exhaust memory.
+//! Removes repeated names from a request. The response entry for a name can be a hundred times
+//! larger than the name, so a request that repeats names could otherwise exhaust memory.
 
 use std::collections::HashSet;
 use std::hash::Hash;

@@ -21,7 +21,8 @@ pub enum BrokerError {
         /// The operating system's error.
         source: std::io::Error,
     },
-    /// The listen address is a wildcard, and no advertised address is set (rule L9).
+    /// The listen address is a wildcard such as `0.0.0.0`, and no address to advertise to clients
+    /// is configured.
     #[error(
         "a broker that listens on {address} requires an advertised host and port for its clients to connect to"
     )]
@@ -29,7 +30,7 @@ pub enum BrokerError {
         /// The configured wildcard address.
         address: SocketAddr,
     },
-    /// The address is not loopback, and TLS and authentication are not both enabled (rule A2).
+    /// The listen address is reachable from other machines, but TLS or authentication is disabled.
     #[error(
         "address {address} is reachable from other machines, but TLS and authentication are not both enabled; \
          enable both, listen on a loopback address, or explicitly allow insecure access"
@@ -51,7 +52,7 @@ impl BrokerError {
         }
     }
 
-    /// Converts the I/O error from binding `address`.
+    /// Converts the I/O error from a failed attempt to listen on `address` into a `BrokerError`.
     pub fn listening(address: SocketAddr, source: std::io::Error) -> Self {
         match source.kind() {
             std::io::ErrorKind::AddrInUse => Self::AddressTaken { address },

@@ -7,7 +7,7 @@ use crate::schema::{Mask, SchemaChange, TableSchema};
 pub enum Cell<'a> {
     /// The image does not include the column.
     Absent,
-    /// The statement did not change the value, and the database did not send it.
+    /// The column kept its previous value, and the database did not send that value.
     Unchanged,
     /// The value may have changed, and the source cannot provide it.
     Unavailable,
@@ -28,19 +28,21 @@ pub struct Scratch {
     pub bytes: Vec<u8>,
 }
 
-/// A value cannot be represented under the connector's value modes.
+/// An error in converting a column value to the format that the connector is configured to write.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ValueError {
     /// A value cannot be converted. The fields are the column's name and the first 64 characters of
     /// the value.
     #[error("the value {value} of column {0:?} cannot be represented in the configured modes", value = highwater_connector::text::row_data(format_args!("{:?}", .1)))]
     Unrepresentable(String, String),
-    /// The field whose value does not fit its Connect schema, such as a NULL in a required field.
+    /// A value does not fit its Kafka Connect schema, such as a NULL in a required field. The
+    /// string is the field's name.
     #[error("the value of field {0:?} does not match its schema")]
     SchemaMismatch(String),
 }
 
-/// A row image. Cells are read on demand, so encoding a row allocates nothing.
+/// The column values of one row, before or after a change. Values are read on demand, so encoding a
+/// row allocates nothing.
 pub trait Row: Copy {
     /// The source's error for a row that cannot be delivered.
     type Error: From<ValueError>;
@@ -51,10 +53,11 @@ pub trait Row: Copy {
     /// When the database's value cannot be read.
     fn cell<'s>(&'s self, index: usize, scratch: &'s mut Scratch) -> Result<Cell<'s>, Self::Error>;
 
-    /// Returns the cell of a key column. A cell without a value leaves the record without a key.
+    /// Returns the value of the key column at `index`. If the value is missing, the record is
+    /// written without a key.
     ///
     /// # Errors
-    /// As [`cell`](Self::cell), and when the source rejects a row whose key is incomplete.
+    /// When the value cannot be read, or the source rejects a row whose key is incomplete.
     fn key_cell<'s>(
         &'s self,
         index: usize,
@@ -63,8 +66,10 @@ pub trait Row: Copy {
         self.cell(index, scratch)
     }
 
-    /// Returns true if this after image is known to have the same value in a column as the before
-    /// image. The encoder then copies the text that it wrote for the before image.
+    /// Returns true if the column at this index is known to have the same value after an update as
+    /// before it.
+    ///
+    /// The encoder then reuses the JSON text that it wrote for the old row.
     fn repeats_before(&self, _index: usize) -> bool {
         false
     }
@@ -91,7 +96,8 @@ pub enum Op<'a, R> {
         before: Option<R>,
         /// The new row.
         after: R,
-        /// Whether the update changed the row's key. Only per-table topics use this flag.
+        /// Whether the update changed the row's key. With one topic per table, such an update is
+        /// written as a delete and an insert.
         key_changed: bool,
     },
     /// A row was deleted.
@@ -104,26 +110,27 @@ pub enum Op<'a, R> {
         statement: &'a str,
         /// Whether the source derived the statement by comparing two definitions.
         is_inferred: bool,
-        /// The schema change as structured data. `None` if the statement does not alter the table's
-        /// description.
+        /// The schema change as structured data. `None` if the statement changes nothing that
+        /// Highwater tracks about the table.
         change: Option<&'a SchemaChange>,
     },
-    /// A snapshot of the table begins at this source position. Consumers discard the rows that they
-    /// have of the table (rule R2).
+    /// Marks the start of a table's snapshot. The string is the snapshot's position in the
+    /// database's log. Consumers discard their existing rows of the table (rule R2).
     SnapshotBegin(&'a str),
-    /// The snapshot of the table, taken at this source position, is complete.
+    /// Marks the end of a table's snapshot. The string is the snapshot's position in the database's
+    /// log.
     SnapshotEnd(&'a str),
     /// A row was skipped because it cannot be delivered (rule R5).
     Gap {
-        /// The code of the error.
+        /// The code of the error that made the row undeliverable.
         code: &'a str,
-        /// The cause. It must not quote column values.
+        /// The reason that the row was skipped. It must not quote column values.
         what: &'a str,
     },
 }
 
 impl<R: Copy> Op<'_, R> {
-    /// Returns the envelope's `op`.
+    /// Returns the value of the change event's `op` field, such as `c` for an insert.
     pub(crate) const fn code(&self) -> &'static str {
         match self {
             Self::Create(_) => "c",
@@ -138,7 +145,7 @@ impl<R: Copy> Op<'_, R> {
         }
     }
 
-    /// Returns the before and the after image.
+    /// Returns the row before the change and the row after it, where the operation has them.
     pub(crate) const fn images(&self) -> (Option<R>, Option<R>) {
         match *self {
             Self::Create(after) | Self::Read(after) => (None, Some(after)),
@@ -150,8 +157,10 @@ impl<R: Copy> Op<'_, R> {
 }
 
 impl<R: Row> Op<'_, R> {
-    /// Returns true for an update that provably changes neither the key nor a delivered value.
-    /// `skip.messages.without.change` leaves out such an update.
+    /// Returns true for an update that is known to change neither the key nor any column that
+    /// consumers receive.
+    ///
+    /// The setting `skip.messages.without.change` drops such updates.
     pub fn changes_nothing(&self, table: &TableSchema) -> bool {
         let Self::Update { before: Some(before), after, key_changed: false } = self else {
             return false;
@@ -169,7 +178,8 @@ impl<R: Row> Op<'_, R> {
     }
 }
 
-/// The role of a row within a snapshot: the envelope's `source.snapshot`.
+/// The place of a row within a snapshot, such as first or last. It is written to the change event's
+/// `source.snapshot` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotMark {
     /// The first row of a snapshot.
@@ -186,11 +196,12 @@ pub enum SnapshotMark {
     Incremental,
 }
 
-/// The position and time of a change. The `hw` header and the envelope are built from it.
+/// The log position, transaction and time of a change. They are written to the record's `hw` header
+/// and to its value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin<'a> {
-    /// The name of the ordered sequence (lane) that the change belongs to (rule P5). Snapshot rows
-    /// have none.
+    /// The name of the ordered stream of changes that this change belongs to (rule P5). `None` for
+    /// snapshot rows, which have no order.
     pub lane: Option<&'a str>,
     /// The position of the commit or snapshot, as text that sorts in log order.
     pub position: &'a str,
@@ -202,15 +213,18 @@ pub struct Origin<'a> {
     pub xid: Option<&'a str>,
     /// The time of the commit or snapshot, in microseconds since 1970.
     pub time_us: i64,
-    /// Set for the records of a snapshot.
+    /// The row's place within its snapshot, such as first or last. `None` for a change read from
+    /// the database's log.
     pub snapshot: Option<SnapshotMark>,
-    /// Debezium's `source.sequence`.
+    /// The two log positions that are written to the `source.sequence` field of a Debezium change
+    /// event.
     pub sequence: Option<(u64, u64)>,
-    /// The number of this change among the transaction's changes to the same table, from 1. If it
-    /// is set, the envelope has a `transaction` block.
+    /// The ordinal of this change among its transaction's changes to the same table, starting at 1.
+    ///
+    /// If it is `None`, the change event has no `transaction` block.
     pub table_order: Option<u64>,
-    /// Overrides the `id` and `total_order` of the envelope's `transaction` block. The defaults are
-    /// `xid` and `index + 1`.
+    /// The `id` and `total_order` to write in the change event's `transaction` block. If `None`,
+    /// they are `xid` and `index + 1`.
     pub block: Option<(&'a str, u64)>,
 }
 
@@ -233,9 +247,10 @@ impl Origin<'_> {
     }
 }
 
-/// The fields that one kind of database adds to the envelope's `source`.
+/// The database-specific fields of a change event's `source` block, such as PostgreSQL's LSN.
 pub trait SourceFields: Copy {
-    /// Writes the fields that [`Format::source_fields`](crate::encode::Format) declares.
+    /// Writes to `out` the value of each field that is listed in
+    /// [`Format::source_fields`](crate::encode::Format).
     fn write(&self, out: &mut impl FieldWriter);
 }
 
@@ -253,7 +268,7 @@ pub trait FieldWriter {
 pub struct Change<'a, R, S> {
     /// The operation and its rows.
     pub op: Op<'a, R>,
-    /// The table, at the version that describes the rows.
+    /// The table's schema at the time of the change.
     pub table: &'a TableSchema,
     /// The database's own id of the row, for tables keyed by it.
     pub row_id: Option<&'a str>,

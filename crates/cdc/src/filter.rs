@@ -55,7 +55,7 @@ impl Patterns {
     }
 }
 
-/// An include list and an exclude list over one kind of name.
+/// A filter for schema, table or column names, made of an include list and an exclude list.
 #[derive(Clone, Debug, Default)]
 pub struct NameFilter {
     /// The names to capture. An empty list includes every name.

@@ -1,9 +1,11 @@
-//! Rules that a mutation test can break, to show that a test notices (rule T3).
+//! Mutation testing support: the `rule!` macro marks code that can be broken on purpose, to check
+//! that a test then fails (rule T3).
 //!
-//! `testing/stress/mutants_oracle.py` finds the rules, requires a test for each, and breaks them in turn.
+//! `testing/stress/mutants_oracle.py` finds each use of the macro, requires a test for it, and
+//! breaks them one at a time.
 
-/// Evaluates the expression before the arrow. With the feature `mutants`, the rule that `HW_MUTANT`
-/// names evaluates the expression after the arrow instead.
+/// Marks code for mutation testing: `rule!("name", correct => broken)`. Without the `mutants`
+/// feature, it always evaluates `correct`.
 #[cfg(not(feature = "mutants"))]
 #[macro_export]
 macro_rules! rule {
@@ -12,7 +14,8 @@ macro_rules! rule {
     };
 }
 
-/// Evaluates the expression after the arrow if `HW_MUTANT` names this rule.
+/// Marks code for mutation testing: `rule!("name", correct => broken)`. It evaluates `broken` if
+/// the environment variable `HW_MUTANT` equals the name, and `correct` otherwise.
 #[cfg(feature = "mutants")]
 #[macro_export]
 macro_rules! rule {

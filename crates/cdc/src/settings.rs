@@ -1,4 +1,4 @@
-//! Settings of the sources that have Debezium's key names.
+//! Settings that the database sources share, such as topic names, routing and skipped operations.
 
 use highwater_connector::{
     CONNECTOR_NAME, Config, ConfigKey, Importance, KeyType, Retention, Routing, SideTopic, Topics,
@@ -7,7 +7,8 @@ use highwater_connector::{
 
 use crate::debezium::Options;
 
-/// The worker's key for the largest record. Sources read it too, to name the row that is too large.
+/// The name of the setting that limits the size of a record. The worker enforces it. Sources also
+/// check it, so that their error can identify the oversized row.
 pub const RECORD_LIMIT: &str = "producer.override.max.request.size";
 
 /// Returns advice on raising the record size limit so that a row of `size` bytes fits into `topic`.
@@ -25,7 +26,8 @@ pub fn raise_record_limit(topic: &str, size: usize) -> String {
 /// connector.
 const SIGNAL_RETENTION: std::time::Duration = std::time::Duration::from_secs(30 * 86_400);
 
-/// The response when a table's contents change without row events (rule R7).
+/// The action to take when a table's contents change without row events in the database's log (rule
+/// R7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the values of table.change.handling.mode")]
 pub enum ChangeHandling {
@@ -34,7 +36,7 @@ pub enum ChangeHandling {
     Fail,
 }
 
-/// The operations that are not delivered.
+/// The kinds of operation that the `skipped.operations` setting leaves out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[expect(missing_docs, reason = "one flag for each operation")]
 pub struct Skipped {
@@ -69,7 +71,8 @@ pub fn is_per_table(config: &Config) -> bool {
     matches!(routing(config), Routing::Tables(_))
 }
 
-/// Returns the topic routing that the configuration selects: one trail, or a topic for each table.
+/// Returns the configured topic routing: a single topic for all tables, or one topic for each
+/// table.
 pub fn routing(config: &Config) -> Routing {
     let prefix = config.text("topic.prefix").to_owned();
     match config.text("topic.routing") {
@@ -78,7 +81,7 @@ pub fn routing(config: &Config) -> Routing {
     }
 }
 
-/// Returns the topics of a source that has a state topic and takes snapshot requests.
+/// Returns the topics that a source writes to, including its schema, state and signals topics.
 pub fn topics(config: &Config) -> Topics {
     let prefix = config.text("topic.prefix");
     let own = |name, keeps| SideTopic { name, keeps, writers: Writers::Connector };
@@ -94,10 +97,10 @@ pub fn topics(config: &Config) -> Topics {
     Topics { routing: routing(config), schema: Some(schema_topic(prefix)), side }
 }
 
-/// Checks the topic prefix, tombstones and skipped operations.
+/// Validates the settings `topic.prefix`, `tombstones.on.delete` and `skipped.operations`.
 ///
 /// # Errors
-/// The first problem.
+/// A message about the first invalid setting.
 pub fn check(config: &Config) -> Result<(), String> {
     let prefix = config.text("topic.prefix");
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
@@ -118,7 +121,7 @@ pub fn check(config: &Config) -> Result<(), String> {
     }
 }
 
-/// Returns the keys that select the topics.
+/// Returns the definitions of the settings `topic.routing` and `tombstones.on.delete`.
 pub fn topic_keys() -> Vec<ConfigKey> {
     use Importance::{High, Low};
     use KeyType::Choice;

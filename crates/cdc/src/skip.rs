@@ -26,8 +26,8 @@ pub const KEY: ConfigKey = ConfigKey::new(
 
 const MAX_ROWS: usize = 1_000;
 
-/// The maximum size of an operator's reason for skipping a row. It keeps the gap record below the
-/// smallest record size limit.
+/// The maximum size of an operator's reason for skipping a row. The reason is written into a
+/// record, which must fit even the smallest record size limit.
 const MAX_REASON_BYTES: usize = 200;
 
 const ID_BYTES: usize = 8;
@@ -48,8 +48,8 @@ impl fmt::Write for Digester {
 }
 
 impl RowId {
-    /// Computes a row's ID from its table, its key and `place`, which is the change's source
-    /// position and event index.
+    /// Computes the ID of an undeliverable row by hashing its table, its key and `place`. `place`
+    /// is the change's log position and event index.
     ///
     /// A snapshot row has no `place`, because its position differs at each attempt. Its `values`
     /// are hashed instead, because a record key need not be unique.
@@ -65,7 +65,7 @@ impl RowId {
         Self(base16ct::lower::encode_string(&digest.0.finalize()[..ID_BYTES]))
     }
 
-    /// Identifies a row that is already encoded for `topic`.
+    /// Computes the ID of an undeliverable row from its encoded record in `topic`.
     pub fn of_record(hw: &Hw, topic: &str, key: Option<&[u8]>, value: Option<&[u8]>) -> Self {
         let is_change = hw.lane.is_some() || hw.repeats_from_us.is_some();
         let json: Value = serde_json::from_slice(value.unwrap_or_default()).unwrap_or_default();
@@ -79,8 +79,10 @@ impl RowId {
         Self::new(place, (&format!("{topic} {database} {schema} {table}"), key), values)
     }
 
-    /// Returns advice with the command that skips this row. The ID is marked as row data, because a
-    /// reader could use it to confirm a guess of the row's key.
+    /// Returns advice for an error message: the command with which an operator can skip this row.
+    ///
+    /// The ID in the text is marked as sensitive row data, because it could be used to confirm a
+    /// guess of the row's key.
     pub fn remedy(&self, code: &str) -> String {
         format!(
             "to skip only this row: highwater connector skip {CONNECTOR_NAME} --row {} --reason {}",
@@ -114,15 +116,16 @@ impl Entry {
     }
 }
 
-/// The value of [`SKIP_ROWS`], oldest entry first.
+/// The rows that an operator has allowed the source to skip, oldest first. It is the parsed value
+/// of [`SKIP_ROWS`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SkipList(Vec<Entry>);
 
 impl SkipList {
-    /// Parses the value of [`SKIP_ROWS`].
+    /// Parses the JSON value of the [`SKIP_ROWS`] setting.
     ///
     /// # Errors
-    /// The rule that the value breaks.
+    /// If it is not a JSON array of valid entries, or has too many.
     pub fn parse(text: &str) -> Result<Self, Problem> {
         if text.trim().is_empty() {
             return Ok(Self::default());
@@ -142,8 +145,8 @@ impl SkipList {
         self.0.is_empty()
     }
 
-    /// Returns the operator's reason for skipping `row`, as a suffix for the error text in the gap
-    /// record and dead letter. Returns `None` if the row is not listed.
+    /// Returns the operator's reason for skipping `row`, formatted to be appended to an error
+    /// message. Returns `None` if the row is not in the list.
     pub fn note(&self, row: &RowId) -> Option<String> {
         let entry = self.0.iter().find(|entry| entry.row == *row)?;
         Some(format!("; the operator's reason: {}", entry.reason))
@@ -165,7 +168,7 @@ impl SkipList {
         Ok(true)
     }
 
-    /// Returns the value of [`SKIP_ROWS`].
+    /// Serializes the list as JSON, for use as the value of the [`SKIP_ROWS`] setting.
     pub fn text(&self) -> String {
         // Strings always serialise. The escape keeps a reason from being read as a `${…}` reference.
         serde_json::to_string(&self.0).unwrap_or_default().replace('$', r"\u0024")

@@ -1,4 +1,5 @@
-//! Atomic sink and checkpoint: one transaction writes the rows and their position.
+//! Example: applies each change exactly once, by writing the rows and the stream checkpoint in one
+//! PostgreSQL transaction.
 
 use std::env::var;
 

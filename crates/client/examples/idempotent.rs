@@ -1,4 +1,5 @@
-//! Idempotency key: `record_id` is unique in the sink, so a repeated change has no effect.
+//! Example: uses each change's `record_id` as an idempotency key. The target table has a unique
+//! constraint on that column, so a change that is delivered twice is applied once.
 
 use std::env::var;
 

@@ -1,7 +1,8 @@
-//! A driver through which `testing/e2e/libraries` tests this library, like `probe.py` there.
+//! A command-line program that the end-to-end tests in `testing/e2e/libraries` use to exercise this
+//! library. `probe.py` in that folder does the same for the Python client.
 //!
-//! Its argument is the options in JSON. It executes each input line, `next` or `commit`, and
-//! replies with a line of JSON.
+//! The only argument is the consumer's options as JSON. The program reads one command per input
+//! line, `next` or `commit`, and answers each with a line of JSON.
 #![allow(clippy::print_stdout, reason = "its answers")]
 
 use std::time::Duration;

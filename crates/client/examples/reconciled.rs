@@ -1,4 +1,5 @@
-//! At least once, with reconciliation: duplicates are removed later, and totals are compared.
+//! Example: applies changes at least once. Whenever the consumer has caught up, it deletes
+//! duplicate rows and compares the row count and total amount with the source database.
 
 use std::env::var;
 use std::io::{Write, stdout};

@@ -1,4 +1,5 @@
-//! Durable staging log: changes are stored with their position, and applied at the sink's own pace.
+//! Example: stores changes and the stream checkpoint in a local SQLite staging table. A separate
+//! loop applies the staged changes to the target database at its own pace.
 
 use std::env::var;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Turns the messages of one connection into runs of changes that can be checkpointed.
+//! Parses the WebSocket messages of one connection, and groups their changes into sequences that
+//! each end at a position where a checkpoint can be saved.
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem::take;
@@ -9,7 +10,7 @@ use serde_json::Value;
 
 use crate::{Change, Error, Gap, Options, Status};
 
-/// Consecutive changes, and the position after them.
+/// A sequence of consecutive changes, and the stream position after the last one.
 #[derive(Default)]
 pub(crate) struct Run {
     pub(crate) changes: Vec<Change>,
@@ -25,7 +26,8 @@ pub(crate) struct Assembler {
     max_bytes: usize,
     tables: HashMap<String, Arc<Value>>,
     chunks: Vec<String>,
-    /// The open transactions by `csn`. Transactions of different redo threads can interleave.
+    /// The commit sequence numbers (`csn`) of the transactions whose end has not arrived yet. There
+    /// can be several, because transactions from different Oracle redo threads can interleave.
     open: BTreeSet<String>,
     held: Run,
     held_bytes: usize,
@@ -44,8 +46,8 @@ impl Assembler {
         self.fault = self.message(message, status).err();
     }
 
-    /// Returns the next complete run of changes. A pending error is returned only after the changes
-    /// that preceded it.
+    /// Returns the changes that are ready for delivery, if any. If a message caused an error, the
+    /// error is returned only after the changes that preceded it.
     pub(crate) fn pop(&mut self) -> Option<Result<Run, Error>> {
         self.ready.take().map(Ok).or_else(|| self.fault.take().map(Err))
     }
@@ -63,8 +65,10 @@ impl Assembler {
         if self.held_bytes > self.max_bytes { Err(Error::TooLarge) } else { Ok(()) }
     }
 
-    /// Reassembles chunked records. Returns `None` until the last chunk arrives, and then the
-    /// joined record. Returns a record that is not chunked unchanged.
+    /// Reassembles a large record that the server sent as several `CHUNK` records.
+    ///
+    /// Returns `None` until the last chunk arrives, and then the whole record. A record that is not
+    /// a chunk is returned unchanged.
     fn joined(&mut self, record: Value) -> Result<Option<Value>, Error> {
         match text(&record, "op_type") {
             "CHUNK" if record["index"] == self.chunks.len() => {
@@ -100,8 +104,10 @@ impl Assembler {
         Ok(())
     }
 
-    /// Handles a gap record that replaces one skipped row. If the row was the last of its
-    /// transaction, closes the transaction, because no `COMMIT` record follows.
+    /// Handles a `GAP` record that the server sent in place of one skipped row.
+    ///
+    /// If the row was the last of its transaction, the transaction is treated as ended, because no
+    /// `COMMIT` record follows.
     fn skipped_row(&mut self, record: &Value) -> Result<(), Error> {
         self.gap(Gap { code: text(record, "code").into(), what: text(record, "what").into() })?;
         self.advance(record)?;
@@ -111,7 +117,8 @@ impl Assembler {
         Ok(())
     }
 
-    /// Records the record's position and marks its transaction as open.
+    /// Advances the stream position to that of `record`. With `whole_transactions`, also marks the
+    /// record's transaction as open.
     fn advance(&mut self, record: &Value) -> Result<(), Error> {
         if self.whole_transactions && record["transInd"].is_string() {
             self.open.insert(text(record, "csn").to_owned());
@@ -130,11 +137,11 @@ impl Assembler {
         Ok(())
     }
 
-    /// Advances the position to that of a heartbeat record, and reports each open transaction as a
-    /// gap.
+    /// Advances the stream position to that of a heartbeat record, and reports each open
+    /// transaction as a gap.
     ///
-    /// A heartbeat has a position only between transactions, so a transaction that is still open
-    /// has lost its end record.
+    /// The server puts a position in a heartbeat only between transactions. If a transaction is
+    /// still open then, its end is missing from the stream.
     fn heartbeat(&mut self, record: &Value) -> Result<(), Error> {
         let Some(pos) = record["pos"].as_str() else { return Ok(()) };
         self.held.pos = pos.to_owned();
@@ -162,8 +169,10 @@ impl Assembler {
     }
 }
 
-/// Returns the `data` of a CloudEvent, or any other record unchanged. A record with `op_type` is
-/// not a CloudEvent, even if it has a column named `specversion`.
+/// Removes the CloudEvents envelope from a record, if it has one, and returns the `data` field.
+///
+/// An envelope is recognized by having `specversion` but no `op_type`. The second condition
+/// excludes a row that has a column named `specversion`.
 fn unwrapped(mut record: Value) -> Value {
     let is_event = record.get("specversion").is_some() && record.get("op_type").is_none();
     if is_event { record["data"].take() } else { record }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Error;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// A connection that lasts this long resets the backoff.
+/// The time that a connection must last for the reconnect delay to be reset to its initial value.
 pub(crate) const STABLE: Duration = Duration::from_secs(10);
 /// Number of retries after the error `ahead_of_log`, which means that the checkpoint is past the
 /// end of the server's log.
@@ -14,7 +14,7 @@ pub(crate) const STABLE: Duration = Duration::from_secs(10);
 /// backup never reaches the checkpoint.
 const RETRIES_AHEAD: u32 = 3;
 
-/// Counts consecutive failures.
+/// Computes the delay before reconnecting from the number of consecutive failures.
 #[derive(Default)]
 pub(crate) struct Backoff {
     failures: u32,

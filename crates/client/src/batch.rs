@@ -1,11 +1,11 @@
-//! The unit of delivery to the application.
+//! The batches of changes that a consumer returns to the application.
 
 use crate::{Change, Checkpoint};
 
 /// A group of changes from a stream, and the checkpoint that follows them.
 ///
-/// An empty batch carries the position of a heartbeat. Commit empty batches too. Otherwise, if the
-/// stream filters out all changes, retention can delete the checkpoint's position.
+/// A batch without changes still advances the position, and must be committed too. Otherwise the
+/// stored position of a quiet stream grows old, until retention deletes it from the server's log.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Batch {
@@ -23,7 +23,8 @@ pub struct Batch {
 /// A report of changes that are missing from the stream and will not be delivered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Gap {
-    /// `records_purged`, `transaction_incomplete`, or the error code of a skipped row.
+    /// The cause of the gap: `records_purged`, `transaction_incomplete`, or the code of the error
+    /// for which the server skipped a row.
     pub code: String,
     /// A description of the missing changes.
     pub what: String,

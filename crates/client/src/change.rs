@@ -1,4 +1,4 @@
-//! A change and the states of its columns.
+//! A change record, and access to its column values.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,26 +15,30 @@ use crate::SchemaChange;
 pub struct Change {
     /// The complete record as JSON. Numbers are not rounded.
     pub record: Value,
-    /// The table's `OBJECT_METADATA` at the time of the change, if the stream sent it.
+    /// The `OBJECT_METADATA` record that describes the table's columns at the time of the change.
+    /// `None` if the stream sent no such record.
     pub description: Option<Arc<Value>>,
 }
 
-/// One column of a row image.
+/// The value of one column before or after a change, or the reason that the value is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cell<'a> {
     /// The complete value.
     Value(&'a Value),
     /// SQL NULL.
     Null,
-    /// The image has no such column, or the record has no such image.
+    /// The change does not include this column, or has no row for this side at all. For example, an
+    /// insert has no `before` row.
     Absent,
     /// The column did not change, and the source database omitted its value.
     Unchanged,
-    /// The source does not know the value.
+    /// The source database could not provide the column's value.
     Unavailable,
-    /// The user has no grant for the column.
+    /// The server omitted the value, because the logged-in user is not permitted to read the
+    /// column.
     Withheld,
-    /// The replacement for a masked value.
+    /// The column is masked. This is the substitute value that the server sent instead of the real
+    /// one.
     Masked(&'a Value),
     /// A truncated value, and its original size in bytes.
     Cut(&'a str, u64),
@@ -65,7 +69,8 @@ impl Change {
         self.record["record_id"].as_str()
     }
 
-    /// Returns the source position, which all changes of a transaction share.
+    /// Returns the commit sequence number: the position in the source database's log that all
+    /// changes of one transaction share.
     pub fn csn(&self) -> Option<&str> {
         self.record["csn"].as_str()
     }

@@ -1,4 +1,5 @@
-//! The consumer. Every connection starts at the stored position, never at the last received one.
+//! The consumer of a data stream. After a reconnect, it resumes from the position in its checkpoint
+//! store, not from the last position that it received.
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -8,17 +9,19 @@ use crate::backoff::{Backoff, STABLE};
 use crate::socket::Socket;
 use crate::{Batch, Checkpoint, Error, Options, Status, Store};
 
-/// Placeholder that is stored as the checkpoint when a consumer starts at `now`, until its first
+/// The placeholder that a consumer with `Begin::Now` stores as its checkpoint until its first
 /// commit.
 ///
-/// It prevents a restarted consumer from starting at a later `now`, which would skip changes.
+/// A consumer that restarts with `Begin::Now` and finds the placeholder fails. Starting at the
+/// current end of the stream again would skip the changes that arrived in between.
 const NOW: &str = "now";
 
 /// A named reader of one stream, which resumes from the checkpoint in its store.
 pub struct Consumer<S> {
     options: Options,
     store: S,
-    /// The transition from the position last read from the store to the last delivered position.
+    /// The checkpoint of the last delivered batch. Its `previous` field is the position last read
+    /// from the store, and its `pos` field is the position after the batch.
     checkpoint: Checkpoint,
     connection: Option<Connection>,
     backoff: Backoff,
@@ -33,7 +36,8 @@ struct Connection {
 }
 
 impl<S: Store> Consumer<S> {
-    /// Loads the checkpoint. The first [`next`](Self::next) connects.
+    /// Creates a consumer and loads its checkpoint from `store`. The consumer connects to the
+    /// server at the first call of [`next`](Self::next).
     pub async fn open(options: Options, mut store: S) -> Result<Self, Error> {
         let scope = options.scope.clone();
         store.enrol(&scope).await?;
@@ -51,10 +55,11 @@ impl<S: Store> Consumer<S> {
         })
     }
 
-    /// Waits for the batch after the stored checkpoint, and reconnects as needed.
+    /// Waits for the batch that follows the stored checkpoint, and reconnects as needed.
     ///
-    /// Cancelling the call loses nothing. After a start at `now` and before the first commit, the
-    /// next call may then fail with [`Error::PositionUnknown`].
+    /// Cancelling the call loses no changes. However, if the consumer started at
+    /// [`Begin::Now`](crate::Begin::Now) and has not committed yet, the call after a cancelled one
+    /// may fail with [`Error::PositionUnknown`].
     ///
     /// # Errors
     /// Returns only errors that reconnecting cannot fix. Report them instead of retrying.
@@ -67,17 +72,20 @@ impl<S: Store> Consumer<S> {
         }
     }
 
-    /// Saves the checkpoint of a batch. Call it after the batch's effect is durable.
+    /// Saves the checkpoint of a batch. Call it after the application has durably applied the
+    /// batch's changes.
     pub async fn commit(&mut self, batch: &Batch) -> Result<(), Error> {
         self.store.save(&batch.checkpoint).await
     }
 
-    /// Returns the store, for a transaction that writes both the effect and the checkpoint.
+    /// Returns the checkpoint store. If the store is a database connection, the application can use
+    /// it to apply a batch and save the checkpoint in one transaction.
     pub fn store(&mut self) -> &mut S {
         &mut self.store
     }
 
-    /// Returns the state and counters, which another task may watch.
+    /// Returns a watch channel with the consumer's connection state and counters. Another task can
+    /// read it while the consumer runs.
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.subscribe()
     }

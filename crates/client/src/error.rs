@@ -5,15 +5,17 @@ use serde_json::Value;
 
 use crate::{Gap, Scope};
 
-/// An error with a stable code. A [`Consumer`](crate::Consumer) returns only errors that are not
-/// [retryable](Self::is_retryable), and keeps its checkpoint.
+/// An error of this library, with a stable [code](Self::code).
+///
+/// A [`Consumer`](crate::Consumer) handles [retryable](Self::is_retryable) errors itself and
+/// returns only the others. An error does not move the stored checkpoint.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The server rejected or closed the connection.
     #[error("{}: {}; {}", .0.code, .0.what, .0.remedy)]
     Refused(Box<Refusal>),
-    /// The server is unreachable, disconnected or silent.
+    /// The server is unreachable, closed the connection, or stopped responding.
     #[error("the connection was lost: {0}")]
     Lost(String),
     /// Changes are missing, and `accept_gaps` is not set.
@@ -71,14 +73,14 @@ impl Error {
         }
     }
 
-    /// Converts the HTTP response to a rejected WebSocket handshake into an error. The response may
-    /// come from a proxy, so its body need not be JSON.
+    /// Builds the error for a WebSocket handshake that was rejected with this HTTP status and body.
+    /// The body need not be JSON, because the response may come from a proxy.
     pub(crate) fn of_answer(status: u16, body: &[u8]) -> Self {
         let body = serde_json::from_slice(body).unwrap_or_default();
         Self::refused(&body, &format!("HTTP_{status}"), matches!(status, 408 | 429 | 500..))
     }
 
-    /// Converts the `ERROR` record that ends a connection.
+    /// Builds an error from the `ERROR` record that the server sends before it closes a connection.
     pub(crate) fn of_ending(record: &Value) -> Self {
         Self::refused(record, "unreadable", record["retry"] == "now" || record["retry"] == "later")
     }
@@ -104,23 +106,26 @@ pub struct Refusal {
     pub what: String,
     /// The recommended action.
     pub remedy: String,
-    /// The retained range, if the server rejected a position.
+    /// The range of records that the server still retains. It is set if the server rejected the
+    /// requested start position.
     pub retained: Option<Bounds>,
     is_retryable: bool,
 }
 
-/// The range of records that a trail retains.
+/// The oldest and newest records that the server retains in the log from which a stream reads.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Bounds {
-    /// The generation of the newest record.
+    /// The generation id of the newest record. Source positions can be compared only within one
+    /// generation.
     pub generation: Option<String>,
-    /// The first record.
+    /// The oldest retained record.
     pub oldest: Option<Edge>,
-    /// The last record.
+    /// The newest retained record.
     pub newest: Option<Edge>,
 }
 
-/// The oldest or newest record of a trail.
+/// The position and commit time of the oldest or newest record that the server retains for a
+/// stream.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Edge {
     /// The position after the record.

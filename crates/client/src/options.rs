@@ -10,7 +10,7 @@ use crate::{Error, Scope, Tls};
 /// The settings of a [`Consumer`](crate::Consumer).
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// `ws://HOST:PORT` or `wss://HOST:PORT`.
+    /// The server's URL: `ws://HOST:PORT` or `wss://HOST:PORT`.
     pub server: String,
     /// The names of the stream and the consumer.
     pub scope: Scope,
@@ -21,13 +21,14 @@ pub struct Options {
     pub whole_transactions: bool,
     /// Reports missing changes in [`Batch::gaps`](crate::Batch::gaps) instead of failing.
     pub accept_gaps: bool,
-    /// The credential, if the server has users.
+    /// The token or password to log in with. It is needed if the server requires authentication.
     pub login: Option<Login>,
     /// The certificates for `wss`.
     pub tls: Tls,
     /// The interval between heartbeats, in whole seconds.
     pub heartbeat: Duration,
-    /// The longest silence of the server, even after a ping, before the connection counts as lost.
+    /// The time without any data from the server after which the connection counts as lost. The
+    /// client sends a ping after half of this time.
     pub silence: Duration,
     /// The longest wait between connection attempts.
     pub max_backoff: Duration,
@@ -37,7 +38,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns the defaults: start at the oldest record, and treat gaps as errors.
+    /// Creates options with the default settings, with which a new consumer starts at the oldest
+    /// record and fails if changes are missing.
     pub fn new(server: &str, stream: &str, consumer: &str) -> Self {
         Self {
             server: server.to_owned(),
@@ -83,9 +85,9 @@ pub(crate) fn escaped(text: &str) -> String {
 /// The starting point of a consumer without a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Begin {
-    /// At the oldest retained record.
+    /// Starts at the oldest retained record.
     Earliest,
-    /// After the newest record.
+    /// Starts after the newest record, so that only new changes are delivered.
     Now,
     /// Starts at a commit time in ISO 8601, or after a record's position (its `pos` field).
     At(String),

@@ -14,7 +14,8 @@ pub struct SchemaChange {
     pub table_id: Option<String>,
     /// The table's columns after the change, limited to those that the stream delivers.
     pub columns: Vec<SchemaColumn>,
-    /// The differences, in the order in which to apply them.
+    /// The steps that turn the old table definition into the new one, in the order in which to
+    /// apply them.
     pub actions: Vec<SchemaAction>,
 }
 
@@ -26,7 +27,7 @@ pub struct SchemaColumn {
     pub id: Option<String>,
     /// The column's name.
     pub name: String,
-    /// The source's type, such as `numeric(10,2)`.
+    /// The column's type in the source database, such as `numeric(10,2)`.
     pub source_type: String,
     /// Whether the column accepts NULL.
     pub nullable: bool,
@@ -38,7 +39,7 @@ pub struct SchemaColumn {
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct SchemaAction {
-    /// The kind of difference, such as `column_renamed`. Later servers may add kinds.
+    /// The kind of step, such as `column_renamed`. Newer server versions may add kinds.
     pub action: String,
     /// The parameters of the action, such as `id`, `from` and `to`. They depend on the kind of
     /// action.

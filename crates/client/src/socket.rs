@@ -23,8 +23,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Transport for T {}
 /// server down instead of filling memory.
 pub(crate) struct Socket {
     stream: WebSocketStream<Box<dyn Transport>>,
-    /// Half of the silence timeout. After this time without data, the client sends a ping. After
-    /// the same time again, the connection counts as lost.
+    /// Half of `Options::silence`. After this time without data, the client sends a ping. If no
+    /// data arrives for this time again, the connection counts as lost.
     half_timeout: Duration,
     /// The read deadline. It is stored here so that cancelling a read does not postpone the
     /// timeout.

@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-/// State and counters, for an application's metrics.
+/// A consumer's connection state and counters, which an application can export as metrics.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Status {
-    /// Whether there is a connection.
+    /// Whether the consumer is connected to the server.
     pub connected: bool,
     /// The number of failures that were retried.
     pub retries: u64,
@@ -20,11 +20,12 @@ pub struct Status {
     pub gaps: u64,
     /// The position after the last delivered batch.
     pub received: Option<String>,
-    /// The position last read from the store.
+    /// The stream position that the consumer last read from its checkpoint store.
     pub committed: Option<String>,
-    /// The hash of the stream's rules and encoding. The server rejects a position from a different
-    /// contract.
+    /// A hash of the stream's rules and encoding, as reported by the server. The server rejects a
+    /// checkpoint that was saved while the stream had a different hash.
     pub contract: Option<String>,
-    /// The last heartbeat record, which includes `lag`.
+    /// The last heartbeat record from the server. Its `lag` field shows how far the consumer is
+    /// behind.
     pub heartbeat: Option<Value>,
 }

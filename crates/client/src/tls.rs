@@ -11,7 +11,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
 use crate::Error;
 
-/// Paths of PEM files. They are read for each connection, so they can be replaced.
+/// The paths of a consumer's TLS certificate and key files, in PEM format. The files are read again
+/// for each connection, so they can be replaced while the consumer runs.
 #[derive(Clone, Debug, Default)]
 pub struct Tls {
     /// The certificate authorities to trust instead of the system's.

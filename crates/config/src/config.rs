@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use crate::{files, mask_connection_string, nearest};
 
-/// The number of unknown keys for which a suggestion is computed.
+/// Maximum number of unknown keys in one configuration that get a "did you mean" suggestion.
 const MAX_SUGGESTIONS: usize = 100;
 
 /// The importance of a key to a new user, in Kafka Connect's three levels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Importance {
-    /// Needs a deliberate choice.
+    /// The user should review this key and choose its value.
     High,
-    /// Often changed.
+    /// Users often change this key.
     Medium,
-    /// Rarely changed.
+    /// Users rarely change this key.
     Low,
 }
 
@@ -136,8 +136,8 @@ impl ConfigDef {
         &self.keys
     }
 
-    /// Validates a flat map and applies defaults. Keys in `also` belong to the worker and are
-    /// accepted without validation.
+    /// Validates a connector's configuration and fills in default values. The keys listed in `also`
+    /// are handled by the Connect worker, so they are accepted without validation.
     ///
     /// # Errors
     /// Returns all problems: missing keys, invalid values, and unknown keys with a suggested name.
@@ -179,7 +179,8 @@ impl ConfigDef {
         }
     }
 
-    /// Like [`Self::parse`], but ignores keys that the definition does not name exactly.
+    /// Validates the defined keys and fills in default values. Unlike [`Self::parse`], it ignores
+    /// any key whose name is not literally in the definition.
     ///
     /// # Errors
     /// All missing keys and invalid values.
@@ -199,8 +200,8 @@ impl ConfigDef {
 }
 
 impl KeyType {
-    /// Normalizes a value: expands `~` in a path, and gives a choice or boolean its defined letter
-    /// case.
+    /// Normalizes a configuration value. Expands `~` in a path, and converts a choice or boolean to
+    /// its defined spelling, such as `TRUE` to `true`.
     fn canonical(&self, value: &str) -> String {
         let choices = match self {
             Self::Path => return files::expand_home(value).to_string_lossy().into_owned(),
@@ -282,15 +283,17 @@ impl Config {
         Self { values: self.values.iter().filter_map(rest).collect(), ..Self::default() }
     }
 
-    /// Fills missing keys from `defaults`. The default of a placeholder key is stored under its
-    /// literal name, placeholder included.
+    /// Adds the entries of `defaults` for keys that have no value.
+    ///
+    /// The default of a key with a placeholder is stored under the literal name, such as
+    /// `table.<alias>.name`.
     #[must_use]
     pub fn or(self, mut defaults: Self) -> Self {
         defaults.values.extend(self.values);
         Self { values: defaults.values, ..self }
     }
 
-    /// Returns the configuration with one more value, which is not checked.
+    /// Returns the configuration with `key` set to `value`. The value is not validated.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Self {
         self.values.insert(key.to_owned(), value.to_owned());
@@ -307,7 +310,7 @@ impl Config {
         self.values.get(key).map_or("", String::as_str)
     }
 
-    /// Returns the text of a key unless it is empty.
+    /// Returns a key's value, or `None` if the value is empty or the key is undefined.
     pub fn given(&self, key: &str) -> Option<&str> {
         Some(self.text(key)).filter(|text| !text.is_empty())
     }

@@ -3,10 +3,11 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// The largest configuration file, which is also the largest request body.
+/// Maximum size of a configuration file, in bytes. Request bodies have the same limit.
 pub const MAX_BYTES: u64 = 1 << 20;
 
-/// Reads a whole text of at most [`MAX_BYTES`]. See [`decode`].
+/// Reads `source` to its end and decodes it as UTF-8 or UTF-16 with [`decode`]. The size is limited
+/// to [`MAX_BYTES`].
 ///
 /// # Errors
 /// If the text cannot be read, is too large, or has another encoding.
@@ -33,8 +34,8 @@ pub fn wide_encoding(start: &[u8]) -> Option<&'static str> {
 /// Decodes UTF-8 or UTF-16, and removes a byte order mark.
 ///
 /// # Errors
-/// Names the encoding or the line. Other encodings are not guessed, because a wrong guess would
-/// change a password or a table name.
+/// Returns a message that names the unsupported encoding or the invalid line. Other encodings are
+/// not guessed, because a wrong guess would change a password or a table name.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
@@ -55,7 +56,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// Replaces a leading `~` with the home folder, unless the path exists as it is written.
+/// Replaces a leading `~` in `path` with the user's home folder. The path is left unchanged if it
+/// exists under a folder that is literally named `~`.
 pub fn expand_home(path: impl AsRef<Path>) -> PathBuf {
     let path = path.as_ref();
     // Version 0.1.0 created a folder named `~` for such a setting, and its data must still open.

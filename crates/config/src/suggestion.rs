@@ -1,12 +1,15 @@
-//! Suggests the known name that a user meant.
+//! Suggests the correct name for a misspelled configuration key.
 //!
-//! People follow suggestions, so a name that only looks similar is never offered:
-//! `schema.exclude.list` for `column.exclude.list` would deliver the excluded column.
+//! Users tend to accept suggestions, so a key with a different meaning is never offered. For
+//! example, replacing `column.exclude.list` with `schema.exclude.list` would expose the column that
+//! the user wanted to exclude.
 
-/// Maximum length of a name to compare. The cost grows with the product of both lengths.
+/// Maximum length of a name for which a suggestion is computed. Comparing two names takes time
+/// proportional to the product of their lengths.
 const MAX_LENGTH: usize = 128;
 
-/// Pairs of a key name from an older release or another product and the equivalent key name here.
+/// Key names used by older releases or other products, each paired with the equivalent Highwater
+/// key.
 const SYNONYMS: &[(&str, &str)] = &[
     ("table.whitelist", "table.include.list"),
     ("table.blacklist", "table.exclude.list"),
@@ -18,8 +21,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("database.name", "database.dbname"),
 ];
 
-/// Unit suffixes that a suggestion must not change, because users keep the number when they correct
-/// the key.
+/// Unit suffixes of key names. A suggestion never changes the unit, for example from `.sec` to
+/// `.ms`, because the user would probably keep the old number.
 const UNITS: [&str; 8] = ["s", "sec", "min", "us", "ns", "kb", "mb", "gb"];
 
 /// Returns the known name that `name` most likely misspells, if there is a single best match.
@@ -43,7 +46,8 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     }
 }
 
-/// Counts a name's letters, ignoring case and separators. Some characters share a counter.
+/// Counts how often each character occurs in a name, ignoring case and separators. There are only
+/// 64 counters, so some characters share one.
 fn letters(name: &str) -> [u8; 64] {
     let mut counts = [0_u8; 64];
     for letter in name.chars().filter(|it| !matches!(it, '.' | '_' | '-')) {
@@ -54,8 +58,8 @@ fn letters(name: &str) -> [u8; 64] {
     counts
 }
 
-/// Returns false if two names differ too much to match, without allocating. [`distance`] allows two
-/// edits, or a missing word.
+/// Compares the letter counts of two names as a quick filter before [`distance`]. Returns false if
+/// the names differ by more than two edits or a missing word could explain.
 fn may_be_near(typed: &[u8; 64], known: &[u8; 64]) -> bool {
     let surplus = |one: &[u8; 64], other: &[u8; 64]| -> u32 {
         one.iter().zip(other).map(|(one, other)| u32::from(one.saturating_sub(*other))).sum()

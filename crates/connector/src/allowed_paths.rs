@@ -13,7 +13,8 @@ pub struct AllowedPaths {
 }
 
 impl AllowedPaths {
-    /// Creates an allow list of `folders`. Errors name `setting`.
+    /// Creates a list that allows only files inside `folders`. `setting` is the name of the server
+    /// setting to mention in error messages.
     pub fn new(setting: &'static str, folders: impl IntoIterator<Item = PathBuf>) -> Self {
         Self { setting, folders: folders.into_iter().collect() }
     }

@@ -30,11 +30,11 @@ pub enum Retry {
     Never,
 }
 
-/// The placeholder for the connector's name in a remedy. The worker replaces it with the name,
-/// quoted for the shell.
+/// The placeholder for the connector's name in an error's suggested fix. The worker replaces it
+/// with the real name, quoted for the shell.
 pub const CONNECTOR_NAME: &str = "<connector>";
 
-/// The remedy of an error that is retried automatically.
+/// The suggested fix (`remedy`) of an error that the worker retries automatically.
 pub const BY_ITSELF: &str = "nothing yet: the task retries automatically";
 
 /// An error with a code, a cause, a note on what is safe, and a remedy (rule U3).
@@ -49,7 +49,7 @@ pub struct ConnectorError {
     /// A description of what failed. Row keys and values in it are marked with
     /// [`row_data`](crate::text::row_data).
     pub what: String,
-    /// The data and state that remain safe despite the error.
+    /// A sentence for the operator that says which data and state are unaffected by the error.
     pub kept: String,
     /// The action to take, preferably a command that can be pasted. It may contain
     /// [`CONNECTOR_NAME`].
@@ -90,7 +90,8 @@ impl ConnectorError {
         }
     }
 
-    /// Replaces [`CONNECTOR_NAME`] in the remedy.
+    /// Replaces the [`CONNECTOR_NAME`] placeholder in the error's suggested fix with the name
+    /// `connector`.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
         self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));

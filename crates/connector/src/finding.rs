@@ -13,9 +13,9 @@ use crate::{CONNECTOR_NAME, ConnectorError};
 pub enum Severity {
     /// For information only.
     Note,
-    /// Something works now, but may fail later or for some users.
+    /// A condition that causes no failure now, but may cause one later or for some users.
     Warning,
-    /// Something does not work.
+    /// A problem that is causing a failure now.
     Error,
 }
 
@@ -36,7 +36,7 @@ pub struct Finding {
     /// The action to take, preferably a command that can be pasted.
     #[serde(rename = "do")]
     pub remedy: String,
-    /// See [`ConnectorError::sql`].
+    /// SQL statements that fix the problem, one per line, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sql: Option<Box<str>>,
 }
@@ -61,21 +61,22 @@ impl Finding {
         }
     }
 
-    /// Converts an error that stops a connector, or would stop it.
+    /// Creates a finding from an error that stops a connector or would stop it.
     pub fn from_error(error: &ConnectorError) -> Self {
         let reason = format!("nothing is captured until the error is fixed; kept: {}", error.kept);
         let finding = Self::new(Severity::Error, error.code, &error.what, reason, &error.remedy);
         Self { sql: error.sql.clone(), ..finding }
     }
 
-    /// Sets the subject.
+    /// Sets the component that the finding is about, such as `connector shop`.
     #[must_use]
     pub fn about(mut self, subject: impl Into<String>) -> Self {
         self.subject = subject.into();
         self
     }
 
-    /// Makes a connector the subject, and replaces [`CONNECTOR_NAME`] in the remedy.
+    /// Marks the finding as being about `connector`, and replaces the [`CONNECTOR_NAME`]
+    /// placeholder in its suggested fix.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
         self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));

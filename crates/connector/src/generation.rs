@@ -1,18 +1,20 @@
-//! Generations (rule P4): random numbers that distinguish one delivery history from another.
+//! Generations (rule P4): random ids that change when a connector's records may be replayed or
+//! renumbered, as after an offset reset.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Name of the header on every offset record that holds the generation and the capture fingerprint.
+/// The name of the header that holds a [`GenerationMark`]. Every record that stores a source offset
+/// has this header.
 pub const GENERATION_HEADER: &str = "hw.generation";
 
-/// A random 64-bit id of a connector's delivery history. It changes, for example, when an operator
-/// moves the offset, so that replayed records are not taken for duplicates. Generations are
-/// compared only for equality and have no order.
+/// A random 64-bit id that scopes duplicate detection for a connector's records.
 ///
-/// The text form is sixteen hexadecimal digits.
+/// The id changes, for example, when an operator moves the offset, so that deliberately replayed
+/// records are not dropped as duplicates. Generations have no order. The text form is sixteen
+/// hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Generation(u64);
 
@@ -32,7 +34,8 @@ impl Generation {
         self.0
     }
 
-    /// Returns the text form without the cost of a formatter.
+    /// Returns the generation as sixteen hexadecimal digits. This is faster than formatting it with
+    /// `Display`.
     #[inline]
     pub(crate) fn digits(self) -> [u8; 16] {
         std::array::from_fn(|at| b"0123456789abcdef"[(self.0 >> (60 - 4 * at) & 15) as usize])
@@ -69,9 +72,10 @@ impl<'de> Deserialize<'de> for Generation {
 /// The JSON content of the [`GENERATION_HEADER`] header.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GenerationMark {
-    /// The generation of the records after this offset.
+    /// The generation id of the records that the connector writes after the stored offset.
     pub generation: Generation,
-    /// Fingerprint of the capture settings under which the offset's event index was counted.
+    /// A fingerprint of the settings that selected the captured events when the offset was stored.
+    /// The offset's event index is valid only under the same settings.
     pub fingerprint: String,
 }
 

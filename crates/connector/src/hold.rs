@@ -3,27 +3,32 @@
 use crate::CONNECTOR_NAME;
 use crate::text::shell_word;
 
-/// A named value in a status. The value is a string whatever its type (rule U1).
+/// A name and a value to show in a connector's status. Numbers and booleans are also given as
+/// strings (rule U1).
 pub type Fact = (&'static str, String);
 
 /// Data that a source retains until the connector has read it, such as the WAL of a replication
 /// slot. It grows while the connector is not reading.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hold {
-    /// One sentence: what is retained, how much, and the source's limit.
+    /// One sentence for the operator that says what the source database retains, how much, and up
+    /// to what limit.
     pub says: String,
     /// The action that an operator should take. It may contain [`CONNECTOR_NAME`].
     pub remedy: String,
     /// Instructions for freeing the data manually after the connector is deleted.
     pub by_hand: String,
-    /// Whether the source or the unread data is at risk.
+    /// Whether the situation is urgent, because the retained data endangers the source database or
+    /// may be deleted unread.
     pub pressing: bool,
-    /// The numbers that the `says` sentence mentions, as named values.
+    /// The numbers in the `says` description, as name-value pairs for programs that read the
+    /// status.
     pub facts: Vec<Fact>,
 }
 
 impl Hold {
-    /// Replaces [`CONNECTOR_NAME`] in the remedy.
+    /// Replaces the [`CONNECTOR_NAME`] placeholder in the suggested action with the name
+    /// `connector`.
     #[must_use]
     pub fn of(mut self, connector: &str) -> Self {
         self.remedy = self.remedy.replace(CONNECTOR_NAME, &shell_word(connector));
@@ -31,7 +36,8 @@ impl Hold {
     }
 }
 
-/// A resource that only one connector may use.
+/// A resource that only one connector may use at a time, such as a replication slot or an output
+/// file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
     /// The configuration key that selects the resource.

@@ -1,5 +1,5 @@
-//! The `hw` header (rule P6), which `streams` uses to order records and drop duplicates for any
-//! database.
+//! The `hw` record header (rule P6), which holds a record's source position. Consumers use it to
+//! order records and drop duplicates, whatever the source database.
 
 use std::fmt;
 
@@ -16,21 +16,24 @@ pub const HW_HEADER: &str = "hw";
 /// Version of the header's JSON that this crate writes.
 const VERSION: u8 = 1;
 
-/// A record's position in its source's history.
+/// The content of the `hw` record header: the position of a change in the source database's log,
+/// and its transaction metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hw {
-    /// The id of the delivery history to which the record belongs (rule P4). It changes, for
-    /// example, when an operator moves the offset.
+    /// The id that scopes duplicate detection for this record (rule P4). It changes, for example,
+    /// when an operator moves the connector's offset.
     pub generation: Generation,
-    /// The name of the record's lane: a sequence within which positions are ordered (rule P5).
+    /// The name of the ordered stream of changes to which the record belongs (rule P5). Positions
+    /// are comparable only within one lane.
+    ///
     /// `None` for snapshot rows, which are unordered and never dropped as duplicates.
     pub lane: Option<String>,
-    /// The source position, as text that sorts bytewise in source order among the records of the
-    /// same `lane`.
+    /// The change's position in the source's log, such as an LSN. Within one `lane`, comparing
+    /// these strings bytewise gives the source's order.
     pub position: String,
     /// Zero-based index of the event among those at the same position.
     pub index: u64,
-    /// Zero-based index of the record among those of one event.
+    /// Zero-based index of this record among the records that one change event produced.
     pub part: u32,
     /// Commit time at the source, in microseconds since the Unix epoch.
     pub commit_time_us: Option<i64>,
@@ -40,10 +43,10 @@ pub struct Hw {
     pub xid: Option<String>,
     /// Number of events in the transaction. Set only on its last record.
     pub count: Option<u64>,
-    /// The earliest commit time that the source may still deliver again, in microseconds since the
-    /// Unix epoch.
+    /// The earliest commit time of any change that the source may still deliver a second time, in
+    /// microseconds since the Unix epoch.
     ///
-    /// Only an unordered source that rereads an overlapping time range sets it (rule P5).
+    /// Only sources that reread overlapping time ranges set this field (rule P5).
     pub repeats_from_us: Option<i64>,
 }
 
@@ -52,13 +55,13 @@ pub struct Hw {
 /// The text form is `generation:position:index:part`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct RecordId {
-    /// See [`Hw::generation`].
+    /// The id that scopes duplicate detection. See [`Hw::generation`].
     pub generation: Generation,
-    /// See [`Hw::position`].
+    /// The change's position in the source's log. See [`Hw::position`].
     pub position: String,
-    /// See [`Hw::index`].
+    /// Zero-based index of the change event among those at the same position.
     pub index: u64,
-    /// See [`Hw::part`].
+    /// Zero-based index of the record among the records that one change event produced.
     pub part: u32,
 }
 
@@ -131,7 +134,8 @@ fn put_number(out: &mut impl BufMut, name: &str, number: Option<impl itoa::Integ
     out.put_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Reads a header in the exact form that [`Hw::write`] gives it. Returns `None` for any other.
+/// Parses a header quickly if it has exactly the format that [`Hw::write`] produces. Returns `None`
+/// for any other JSON.
 #[inline]
 fn scan(mut input: JsonScanner<'_>) -> Option<Hw> {
     let text = JsonScanner::text;
@@ -281,7 +285,8 @@ mod tests {
             prop_assert_eq!(Hw::decode(&hw.encode()).unwrap(), hw);
         }
 
-        /// The encoder is handwritten for speed, because it runs for every record.
+        /// Checks that the header encoder, which avoids serde for speed, produces the same JSON as
+        /// serde.
         #[test]
         fn encoder_output_matches_serde(hw in any_hw()) {
             let wire = Wire {

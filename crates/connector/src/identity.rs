@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A table's id, its place in a partition tree, and the columns that its records do not show.
+/// The part of a table description that tracks the table across schema changes: its id, its
+/// partitioned parent tables, and its dropped and hidden columns.
 ///
 /// Ids are opaque text that the source chooses. Descriptions from release 0.2.0 have none.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -11,36 +12,37 @@ pub struct TableIdentity {
     /// The table's id. It survives a rename and is never used for another table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// A counter that orders the descriptions of this table id. The version cannot do that, because
-    /// it is counted for each table name.
+    /// A counter that orders all descriptions of this table, even across renames. The description's
+    /// `version` cannot do that, because it is counted per table name.
     pub revision: u32,
     /// The partitioned tables that contain this table, nearest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<Parent>,
-    /// The ids of the columns that the source has proved dropped, in this version or an earlier one.
+    /// The ids of all columns that the source connector has confirmed as dropped from the table so
+    /// far.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dropped_columns: Vec<String>,
-    /// The columns that a rule excludes or masks.
+    /// The columns that the connector's configuration excludes from records or masks.
     #[serde(rename = "restricted", skip_serializing_if = "Vec::is_empty")]
     pub hidden: Vec<HiddenColumn>,
     /// Whether the table was dropped. Such a description repeats the table's last columns.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_dropped: bool,
-    /// Whether another table had already taken this table's name when it was dropped. Lookups by
-    /// name must skip such a description.
+    /// Whether this describes a dropped table whose name already belonged to another table at the
+    /// time of the drop. Lookups by name must skip such a description.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
     /// Whether the table was dropped because an online schema change replaced it with a copy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_rebuilt: bool,
-    /// The foreign keys with unlogged actions that a change of this table can reach, directly or
-    /// through other keys in the list.
+    /// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to this table can
+    /// trigger without the source logging the result. Includes indirectly triggered keys.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cascades: Vec<Cascade>,
 }
 
 impl TableIdentity {
-    /// Returns true if nothing is known, as in a description from release 0.2.0.
+    /// Returns true if no field is set, as in a table description written by release 0.2.0.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -54,8 +56,8 @@ pub struct Parent {
     /// The partitioned table's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The partition bounds of this parent's direct child that is, or contains, the described
-    /// table.
+    /// The range or list of this partitioned table's key values in which the described partition
+    /// lies. With nested partitioning, these are the bounds of the direct child.
     ///
     /// `None` if the bounds are unknown, or if the partition key is an expression or a hidden
     /// column.
@@ -80,7 +82,7 @@ pub enum Bounds {
     List {
         /// The column of the partition key.
         column: String,
-        /// The values. `None` is NULL.
+        /// The partition key values that belong to the partition. `None` is NULL.
         values: Vec<Option<String>>,
     },
     /// A hash partition: it holds the rows for which the key's hash, divided by `modulus`, leaves
@@ -88,9 +90,9 @@ pub enum Bounds {
     Hash {
         /// The columns of the partition key.
         columns: Vec<String>,
-        /// The divisor.
+        /// The number by which the hash of the partition key is divided.
         modulus: u32,
-        /// The remainder.
+        /// The remainder of `hash / modulus` for the rows in this partition.
         remainder: u32,
     },
     /// The default partition, which holds the rows that fit no other partition of the same parent.
@@ -112,7 +114,7 @@ impl Bounds {
     }
 }
 
-/// One column's limit in a range partition.
+/// The lower or upper bound of a range partition for one column of the partition key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
@@ -124,10 +126,11 @@ pub enum Limit {
     Max,
 }
 
-/// A column that a rule excludes or masks, with the names under which rules have hidden it.
+/// A column that the connector's configuration excludes or masks, with the current and former names
+/// that the exclusion and masking rules matched.
 ///
-/// The rules themselves are not stored, because a mask's key can contain a salt. A rule keeps
-/// applying while it matches one of these names.
+/// A rule keeps applying after a rename while it matches one of these names. The rules themselves
+/// are not stored, because a masking rule's configuration key can contain a salt.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HiddenColumn {
@@ -140,7 +143,8 @@ pub struct HiddenColumn {
     /// table but is not known to be dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<usize>,
-    /// Whether records leave the column out. Otherwise they show it masked or truncated.
+    /// Whether the column is omitted from records entirely. If false, records contain a masked or
+    /// truncated value.
     pub is_excluded: bool,
     /// The present and former names of the column that an exclusion or a mask has matched.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -148,17 +152,18 @@ pub struct HiddenColumn {
     /// The present and former names of the column that an include list has left out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlisted: Vec<QualifiedColumn>,
-    /// The column's former name, if it was delivered under that name and the include list lacks its
-    /// new one.
+    /// The column's former name, if the column include list selected that name but does not select
+    /// the new one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listed_as: Option<QualifiedColumn>,
-    /// The hidden columns whose values this column may hold: it may be one of them under another
-    /// name, or it is computed from them.
+    /// Other excluded or masked columns whose values could leak through this column. This column
+    /// may be one of them after a rename, or be computed from them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected: Vec<Self>,
 }
 
-/// A column's name, with the table name that column rules match.
+/// A column's name with the qualified name of its table. Exclusion and masking rules are matched
+/// against both.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct QualifiedColumn {
     /// The table, such as `public.orders`.
@@ -173,15 +178,17 @@ impl std::fmt::Display for QualifiedColumn {
     }
 }
 
-/// The name of the record header that marks a change which ran no foreign key actions, because its
-/// session had `foreign_key_checks=0`. Only records of tables with [`TableIdentity::cascades`] have it.
+/// The name of the record header which says that a MySQL change triggered no foreign key actions,
+/// because `foreign_key_checks` was 0.
+///
+/// Only records of tables with [`TableIdentity::cascades`] have this header.
 pub const NO_CASCADE_HEADER: &str = "hw.no_cascade";
 
 /// The effect of a foreign key on the child rows when their parent row is deleted or updated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyAction {
-    /// The child rows do not change.
+    /// The foreign key leaves the child rows unchanged.
     #[default]
     None,
     /// The child rows are deleted, or get the parent row's new values.
@@ -190,7 +197,8 @@ pub enum KeyAction {
     SetNull,
 }
 
-/// A foreign key whose actions change child rows without change events.
+/// A foreign key with an action such as `ON DELETE CASCADE`, for which the source logs no change
+/// events on the child table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cascade {
@@ -200,8 +208,8 @@ pub struct Cascade {
     pub table: String,
     /// The id of the child table.
     pub table_id: String,
-    /// The child table's referring columns. Empty if a column of the key is hidden or unknown, so
-    /// that consumers cannot repeat the action.
+    /// The foreign key's columns in the child table. Empty if one of them is excluded, masked or
+    /// unknown. Consumers then cannot replay the action.
     pub columns: Vec<CascadeColumn>,
     /// The referenced columns, in the order of `columns`.
     pub parent_columns: Vec<CascadeColumn>,

@@ -12,11 +12,13 @@ const BLOCK: usize = 64 * 1024;
 /// A writer that produces consecutive JSON texts from reused buffers.
 #[derive(Debug, Default)]
 pub struct Json {
-    /// The text in progress. A plain vector is fastest for its many small appends.
+    /// The JSON text that is currently being written. It is a `Vec` because that is fastest for
+    /// many small appends.
     text: Vec<u8>,
     /// The shared block into which finished texts are copied.
     block: BytesMut,
-    /// Whether strings are escaped as Jackson does.
+    /// Whether strings are escaped in the same way as by Jackson, the JSON library that Kafka
+    /// Connect uses.
     java: bool,
 }
 
@@ -26,7 +28,7 @@ impl Json {
         Self { java: true, ..Self::default() }
     }
 
-    /// Returns true if a text needs no escapes in a string.
+    /// Returns true if `text` can be put in a JSON string without escaping any character.
     #[inline]
     pub fn is_plain(text: &str) -> bool {
         first_special(text.as_bytes()).is_none()
@@ -90,8 +92,8 @@ impl Json {
         self.text.is_empty()
     }
 
-    /// Appends a copy of a byte range of the current text. Does nothing if the range is out of
-    /// bounds.
+    /// Appends a copy of the bytes at `place` in the JSON text written so far. Does nothing if the
+    /// range is out of bounds.
     #[inline]
     pub fn again(&mut self, place: Range<usize>) {
         if self.text.get(place.clone()).is_some() {
@@ -105,7 +107,8 @@ impl Json {
         self.text.clear();
     }
 
-    /// Returns the current text and starts a new one. Short texts share an allocation.
+    /// Returns the JSON text written so far, and resets the writer for the next text. Short texts
+    /// share one allocation.
     pub fn finish(&mut self) -> Bytes {
         if self.text.len() >= BLOCK {
             return std::mem::take(&mut self.text).into();
@@ -188,8 +191,11 @@ pub(crate) fn first_special(text: &[u8]) -> Option<usize> {
     words.find_map(|(index, word)| found(8 * index, word)).or_else(|| found(text.len() - 8, last))
 }
 
-/// Sets the high bit of each byte that needs an escape: `x - 1 & !x & 0x80` is set for a zero byte.
-/// A borrow can mark later bytes too, so only the lowest mark is exact.
+/// Tests the eight bytes of `word` at once, and sets the high bit of each byte that JSON must
+/// escape.
+///
+/// It uses the zero-byte test `(x - 1) & !x & 0x80`. A borrow can also mark later bytes, so only
+/// the lowest marked byte is reliable.
 #[inline]
 const fn special_bytes(word: u64) -> u64 {
     const ONES: u64 = u64::MAX / 0xff;

@@ -8,7 +8,7 @@ use crate::json::first_special;
 pub struct JsonScanner<'a>(pub &'a str);
 
 impl<'a> JsonScanner<'a> {
-    /// Reads exactly `token`.
+    /// Consumes `token`, or returns `None` if the remaining input does not start with it.
     #[inline(always)]
     pub fn expect(&mut self, token: &str) -> Option<()> {
         self.0 = self.0.strip_prefix(token)?;
@@ -23,7 +23,8 @@ impl<'a> JsonScanner<'a> {
         Some(taken)
     }
 
-    /// Reads a string without escapes.
+    /// Consumes a JSON string and returns its content. Returns `None` if the string contains an
+    /// escape sequence.
     #[inline(always)]
     pub fn text(&mut self) -> Option<&'a str> {
         let inside = self.0.strip_prefix('"')?;
@@ -32,7 +33,8 @@ impl<'a> JsonScanner<'a> {
         Some(text)
     }
 
-    /// Reads a number of at most 19 digits that is not negative. A fraction or an exponent stays unread.
+    /// Consumes a non-negative integer of at most 19 digits. A following fraction or exponent is
+    /// not consumed.
     #[inline(always)]
     pub fn number<N: TryFrom<u64>>(&mut self) -> Option<N> {
         let (mut length, mut value) = (0, 0_u64);

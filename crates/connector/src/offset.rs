@@ -51,7 +51,8 @@ impl SourceOffset {
     }
 }
 
-/// Describes an unknown field, and suggests a similar known one.
+/// Returns the error message for an unknown offset field. The message suggests a similar name from
+/// `known`.
 fn stray_field(field: &str, known: &[&str]) -> String {
     match nearest(field, known.iter().copied()) {
         Some(right) => format!("{field} is not known; did you mean {right}?"),

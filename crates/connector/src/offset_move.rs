@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use crate::{CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
 
-/// Returns the remedy for a position from which a connector cannot resume. It ends with a command.
+/// Returns the suggested fix for a connector that cannot resume from its offset: the text `goal`,
+/// followed by the command that plans a new snapshot.
 pub fn start_over_remedy(goal: &str) -> String {
     format!(
         "{goal} (this prints the plan and the command that applies it): highwater offsets set \
@@ -28,17 +29,17 @@ pub enum MoveTarget {
     Time(i64),
     /// The stored offset with the operator's edits.
     Offset(SourceOffset),
-    /// The offset that was stored before the last move.
+    /// Undo the last move by restoring the offset that was stored before it.
     Previous {
         /// The offset to restore.
         offset: SourceOffset,
-        /// True if no task has started since the move, so the connector state that the offset
-        /// refers to is unchanged.
+        /// Whether no task has run since the offset was moved. If so, the connector's other state
+        /// still matches the restored offset.
         is_intact: bool,
     },
 }
 
-/// A number of records, as far as it is known.
+/// A number of records, which may be exact, a lower bound or unknown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RecordCount {
     /// The exact number.
@@ -69,8 +70,8 @@ pub enum Redelivery {
     /// The record is not delivered again, because its transaction committed before the new
     /// position.
     Before,
-    /// The record's transaction is delivered again without this record, because the transaction was
-    /// already open at the new position.
+    /// The record is not delivered again, although later records of its transaction are. The
+    /// transaction began before the new position.
     Truncated,
     /// The record is not a change from the source's log. A snapshot row is an example.
     Unrelated,
@@ -78,7 +79,8 @@ pub enum Redelivery {
     Unknown,
 }
 
-/// Decides the [`Redelivery`] of each record.
+/// A function that decides whether an already written record will be delivered again after an
+/// offset move.
 pub type RedeliveryFilter = Box<dyn Fn(DeliveredRecord<'_>) -> Redelivery + Send + Sync>;
 
 /// The method of counting the records that an offset move delivers again.
@@ -108,16 +110,19 @@ pub struct MovePlan {
     pub again: RedeliveryCount,
     /// The records that are never delivered.
     pub skipped: RecordCount,
-    /// Whether a new snapshot makes up for the skipped records, so that the skip needs no confirmation.
+    /// Whether the connector takes a new snapshot after the move. The snapshot covers any skipped
+    /// changes, so the operator need not confirm skipping them.
     pub has_snapshot: bool,
-    /// Sentences on other consequences, and on what the operator must also do.
+    /// Sentences for the operator that describe the move's other consequences and any manual steps.
     pub effects: Vec<String>,
-    /// The end of the sentence "The move can be undone …", such as "while the redo logs exist".
+    /// The condition under which the move can be undone, such as "while the redo logs exist". It is
+    /// printed after "The move can be undone".
     pub undo: String,
 }
 
 impl MovePlan {
-    /// Creates a plan whose consequences are unknown.
+    /// Creates a plan that stores `offset`, without knowing how many records will be repeated or
+    /// skipped.
     pub fn new(offset: Option<SourceOffset>) -> Self {
         let unknown = |what: &str| {
             RecordCount::Unknown(format!("The source cannot count the records that are {what}."))
@@ -132,8 +137,8 @@ impl MovePlan {
         }
     }
 
-    /// Creates the plan of a database source that starts over. `has_snapshot` says whether its
-    /// configuration then reads the tables.
+    /// Creates the plan that makes a database source start over like a new connector.
+    /// `has_snapshot` is true if the connector will then take a snapshot.
     pub fn starting_over(has_snapshot: bool) -> Self {
         let (again, skipped) = if has_snapshot {
             (
@@ -156,7 +161,8 @@ impl MovePlan {
 }
 
 impl MoveTarget {
-    /// Returns the error for a position that is not in the source's notation.
+    /// Returns the error for an offset target `text` that the connector cannot parse. `expected`
+    /// describes the valid position format.
     pub fn invalid(text: &str, expected: &str) -> ConnectorError {
         ConnectorError::stop(
             "REQUEST_INVALID",
@@ -174,7 +180,7 @@ impl MoveTarget {
 }
 
 impl OffsetDecision {
-    /// Returns the accepted offset.
+    /// Converts the source's decision on an offset change to a `Result` with the offset to store.
     ///
     /// # Errors
     /// Fails with the source's reason and remedy if it refused the change.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{ConnectorError, OwnRecord, SourceOffset};
 
-/// Read access to a connector's side topics while it builds a report.
+/// Read access to a connector's auxiliary topics, such as its journal, for building a report.
 #[async_trait]
 pub trait SideTopics: Send + Sync {
     /// Passes all records of a topic to `take` in order. A missing topic counts as empty.
@@ -29,11 +29,12 @@ pub struct OperatorAction {
     pub name: String,
     /// The arguments, as a JSON object.
     pub arguments: Value,
-    /// The stored offset.
+    /// The connector's currently stored offset, if it has one.
     pub offset: Option<SourceOffset>,
 }
 
-/// The plan for an [`OperatorAction`].
+/// The plan for an [`OperatorAction`]: the writes that the worker must perform, and the response to
+/// the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outcome {
     /// The records and offsets to write, in order. The worker waits for each acknowledgement before
@@ -43,24 +44,26 @@ pub struct Outcome {
     pub answer: Value,
 }
 
-/// One write of an [`Outcome`].
+/// A record or an offset that the worker writes to carry out an operator's action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ActionWrite {
-    /// A record in a side topic.
+    /// Writes a record to one of the connector's auxiliary topics.
     Record {
-        /// The topic.
+        /// The name of the topic to write the record to.
         topic: String,
         /// The encoded record key.
         key: Bytes,
         /// The encoded record value.
         value: Bytes,
     },
-    /// A new offset. The worker stops the connector, plans the action again with the offset stored
-    /// by then, and applies that second plan.
+    /// Stores a new offset for the connector.
+    ///
+    /// The worker first stops the connector. It then plans the action again from the final stored
+    /// offset, and applies that second plan.
     Offset {
         /// The offset to store.
         offset: SourceOffset,
-        /// The reason, which is stored with the offset.
+        /// The reason for the offset change, which is stored with the offset.
         reason: String,
     },
 }

@@ -2,18 +2,18 @@
 
 use crate::Config;
 
-/// The configuration key that selects Debezium's defaults. In a source's [`Config`], its value is
-/// the choice stored for the connector.
+/// The configuration key that makes a source use Debezium's default settings. The [`Config`] that a
+/// source receives has the value that was stored for the connector.
 pub const DEBEZIUM_DEFAULTS: &str = "debezium.defaults";
 
-/// Documentation prefix of a key that is accepted but has no effect.
+/// The prefix for the help text of a configuration key that is accepted but has no effect.
 pub const IGNORED: &str = "Ignored: ";
 
-/// The internal key that holds the record path. Only the worker can set it.
+/// The internal configuration key that holds the [`RecordPath`]. Only the worker can set it.
 const KEY: &str = "highwater.record.path";
 
-/// The path by which the records of a [`RecordForm::Either`](crate::RecordForm::Either) source
-/// reach the log.
+/// Whether a source's records pass through converters and transforms on their way to the log. It
+/// applies to sources with [`RecordForm::Either`](crate::RecordForm::Either).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum RecordPath {
     /// The source encodes its records as JSON itself, without converters or transforms.
@@ -26,7 +26,8 @@ pub enum RecordPath {
 }
 
 impl RecordPath {
-    /// Returns the record path that the worker set in a configuration.
+    /// Reads from `config` whether the worker applies converters and transforms to the source's
+    /// records.
     pub fn of(config: &Config) -> Self {
         match config.text(KEY) {
             "Converted" => Self::Converted,
@@ -35,7 +36,7 @@ impl RecordPath {
         }
     }
 
-    /// Returns the configuration with its record path set to this one.
+    /// Returns `config` with this value stored in it, so that [`Self::of`] can read it back.
     pub fn applied(self, config: Config) -> Config {
         config.with(KEY, &format!("{self:?}"))
     }

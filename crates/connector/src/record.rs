@@ -14,7 +14,8 @@ pub const NEW_KEY_HEADER: &str = "__debezium.newkey";
 /// The header that carries the old key on the create record of a key change.
 pub const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
-/// The new or old key that accompanies a key change on a per-table topic (rule R3).
+/// The other key of a row whose primary key changed: the new key on the delete record, or the old
+/// key on the create record (rule R3).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OtherKey {
     /// The row's new key.
@@ -43,7 +44,8 @@ pub enum RecordKind {
     TableDescription,
 }
 
-/// An encoded record. Unless it has `values`, the worker writes it unchanged.
+/// A record from a source, with its key and value already serialized. The worker writes these bytes
+/// unchanged, unless the `values` field is set.
 #[derive(Clone, Debug)]
 pub struct SourceRecord {
     /// The record's purpose, which decides how the worker writes it.
@@ -60,20 +62,24 @@ pub struct SourceRecord {
     pub other_key: Option<OtherKey>,
     /// Further headers, in order.
     pub headers: Vec<(&'static str, Bytes)>,
-    /// The position in the source's history, sent as the `hw` header.
+    /// The change's position in the source database's log, sent as the `hw` header.
     pub hw: Option<Hw>,
-    /// The columns without a value, sent as the `hw.states` header unless empty.
+    /// The columns whose values are missing from the row image. If there are any, they are sent as
+    /// the `hw.states` header.
     pub states: ColumnStates,
     /// The position from which a restart continues once this record is acknowledged.
     pub position: Arc<dyn Position>,
     /// Whether this record ends a source transaction. A stopping task waits for such a record.
     pub boundary: bool,
-    /// Connect values, which the worker transforms and converts in place of `key` and `value`.
-    /// Requires a [`RecordPath`](crate::RecordPath) other than the direct one.
+    /// The key and value as Kafka Connect data. If set, the worker transforms and serializes them,
+    /// and ignores `key` and `value`.
+    ///
+    /// It must be `None` with [`RecordPath::Direct`](crate::RecordPath::Direct).
     pub values: Option<Box<RecordValues>>,
 }
 
-/// The part of a [`SourceRecord`] that transforms see.
+/// The key, value and headers of a [`SourceRecord`] as Kafka Connect data, which transforms can
+/// read and change.
 #[derive(Clone, Debug)]
 pub struct RecordValues {
     /// The record key and its schema.
@@ -100,7 +106,8 @@ pub struct ValueRecord {
     /// The event time in milliseconds since the Unix epoch. Only transforms see it, because a
     /// record's timestamp in the log is the time of the append (rule L5).
     pub timestamp: Option<i64>,
-    /// The position in the source's history, sent as the `hw` header. Transforms do not see it.
+    /// The change's position in the source's log, sent as the `hw` header. Transforms do not see
+    /// this header.
     pub hw: Option<Hw>,
     /// The position from which a restart continues once this record is acknowledged.
     pub position: Arc<dyn Position>,

@@ -20,20 +20,22 @@ pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
 /// A record after the connector's converters and transforms.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SinkRecord {
-    /// The record as it was read. Offsets refer to this, even if a transform renamed the topic.
+    /// The record as it was read from the log. Offset commits use its topic and offset, even if a
+    /// transform renamed the topic.
     pub original: LogRecord,
     /// The topic name after transforms.
     pub topic: Arc<str>,
     /// The converted key and its schema.
     pub key: SchemaAndValue,
-    /// Value; null in a tombstone.
+    /// The converted value and its schema. The value is null for a tombstone.
     pub value: SchemaAndValue,
     /// Headers, in order.
     pub headers: Vec<Header>,
 }
 
 impl SinkRecord {
-    /// Wraps a record that no converter has read. See [`SinkTask::reads_raw`].
+    /// Creates a sink record from a log record without running converters. The converted key, value
+    /// and headers are left empty. See [`SinkTask::reads_raw`].
     pub fn raw(original: LogRecord) -> Self {
         let (topic, null) = (Arc::clone(&original.from.topic), SchemaAndValue::default);
         Self { original, topic, key: null(), value: null(), headers: Vec::new() }
@@ -50,7 +52,7 @@ impl SinkRecord {
 pub struct LogRecord {
     /// The topic and partition.
     pub from: TopicPartition,
-    /// The offset in that partition.
+    /// The record's offset in its topic partition.
     pub offset: i64,
     /// The timestamp in milliseconds since the Unix epoch.
     pub timestamp: i64,
@@ -84,20 +86,22 @@ pub enum SinkFailure {
     Failed(ConnectorError),
 }
 
-/// The accepted records that the target has confirmed. The worker derives a sink's lag, rate and state
-/// from it (rule U7). A record that was reported as bad counts as confirmed.
+/// A sink's report of which records its target system has confirmed as written.
+///
+/// The worker computes the sink's lag, rate and state from this report (rule U7). Records that the
+/// sink reported as bad count as confirmed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SinkProgress {
     /// The target has confirmed all records before these offsets.
     pub confirmed: SinkOffsets,
-    /// The number of records that the target has not confirmed. It is set if the target may have
-    /// confirmed records beyond the `confirmed` offsets.
+    /// The number of accepted records that the target has not yet confirmed. A sink sets it if
+    /// records can be confirmed out of order, so that offsets alone would overstate the lag.
     pub unconfirmed: Option<usize>,
-    /// A counter of work that the target has done without confirming a record, such as the batches
-    /// of an open transaction. The target is not stalled while this number changes.
+    /// A counter that increases when the target makes progress without confirming records, as with
+    /// each batch of an open transaction. The worker does not report a stall while it increases.
     pub steps: u64,
-    /// Whether the sink holds its records back, for example until their transaction is complete. The
-    /// target is not stalled meanwhile.
+    /// Whether the sink is deliberately buffering records, for example until their transaction is
+    /// complete. The worker does not report a stall while this is true.
     pub is_holding: bool,
 }
 
@@ -114,9 +118,11 @@ pub trait SinkConnector: Send + Sync {
     /// Returns the definition of the sink's own keys, without the worker's keys such as `topics`.
     fn config(&self) -> &ConfigDef;
 
-    /// Validates a configuration whose values have the right types, and reports each problem under
-    /// its key. [`Self::task`] reports problems that belong to no single key. The default finds
-    /// none.
+    /// Returns the problems in a configuration, each attributed to one key. The worker has already
+    /// checked the value types.
+    ///
+    /// Problems that involve no single key are reported by [`Self::task`]. The default
+    /// implementation returns an empty list.
     fn problems(&self, _config: &Config) -> Vec<Problem> {
         Vec::new()
     }
@@ -127,15 +133,20 @@ pub trait SinkConnector: Send + Sync {
         Vec::new()
     }
 
-    /// Returns true if converters and transforms must not replace NULL with a field's default,
-    /// unless the configuration asks for that. The default is false, as in Kafka Connect.
+    /// Returns true if NULL values must reach the sink as NULL, instead of being replaced with the
+    /// field's default value.
+    ///
+    /// Converter and transform settings can override this. The default implementation returns
+    /// false, as in Kafka Connect.
     fn keeps_nulls(&self) -> bool {
         false
     }
 
-    /// Approves a change to a stopped connector's offsets before the worker applies it. `None`
-    /// resets a partition. A sink that stores its own offsets updates them here. The default
-    /// approves.
+    /// Lets the sink check an operator's change to the offsets of a stopped connector, before the
+    /// worker applies it. An offset of `None` resets its partition.
+    ///
+    /// A sink that stores its own offsets updates them here. The default implementation accepts
+    /// every change.
     ///
     /// # Errors
     /// If the change is rejected or the sink's own offsets cannot be updated. The worker then
@@ -159,17 +170,20 @@ pub trait SinkConnector: Send + Sync {
 /// The worker's services for a sink task. They may be called at any time and from any thread.
 #[async_trait]
 pub trait SinkContext: Send + Sync {
-    /// Makes the worker read an open partition from `offset`, to repeat lost records or to continue
-    /// from an offset that the sink stored itself. Takes effect before the next [`SinkTask::put`].
-    /// Accepted records before `offset` do not become durable by this call.
+    /// Makes the worker continue reading an assigned partition at `offset`, before the next
+    /// [`SinkTask::put`].
+    ///
+    /// A sink calls it to reread records that it lost, or to resume from an offset that it stored
+    /// itself. The call does not commit the records before `offset`.
     fn rewind(&self, partition: &TopicPartition, offset: i64);
 
     /// Asks the worker to call [`SinkTask::pre_commit`] before the flush interval ends.
     fn request_commit(&self);
 
-    /// Reports a record that the sink cannot deliver, and applies `errors.tolerance` to it. After
-    /// `Ok` the sink continues without the record. The worker does not commit past the record until
-    /// its dead letter, if any, is acknowledged.
+    /// Reports a record that the sink cannot deliver, and applies `errors.tolerance` to it.
+    ///
+    /// If the result is `Ok`, the sink continues without the record. The worker does not commit
+    /// past the record until its dead letter, if any, is acknowledged.
     ///
     /// # Errors
     /// If bad records are not tolerated or the dead letter cannot be sent. [`SinkTask::put`] must
@@ -183,15 +197,18 @@ pub trait SinkContext: Send + Sync {
     /// Returns whether records passed to [`Self::report`] are written to a dead-letter topic.
     fn keeps_dead_letters(&self) -> bool;
 
-    /// Writes receipts, creating missing topics, and waits until the log has acknowledged all of
-    /// them.
+    /// Publishes records that report the results of the sink's writes, and waits until the log has
+    /// acknowledged them. Missing topics are created.
     ///
     /// # Errors
     /// If the log did not acknowledge them all. Some may have been written.
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError>;
 
-    /// Waits until the dead letters of all reported records are acknowledged. A sink that stores its
-    /// own offsets calls it before it stores an offset after such a record.
+    /// Waits until all bad records passed to [`Self::report`] have been written to the dead-letter
+    /// topic.
+    ///
+    /// A sink that stores its own offsets must call this before it stores an offset past a bad
+    /// record.
     ///
     /// # Errors
     /// If a dead letter cannot be written.
@@ -244,19 +261,20 @@ pub trait SinkTask: Send {
         Ok(())
     }
 
-    /// Returns true if the sink reads this record from [`SinkRecord::original`]. Unless the connector
-    /// has transforms, the worker then skips the converters, and leaves the key and the value null
-    /// and the headers empty. The default is false.
+    /// Returns true if the sink decodes this record's bytes itself, from [`SinkRecord::original`].
+    ///
+    /// The worker then skips the converters, unless the connector has transforms. The converted
+    /// key, value and headers stay empty. The default implementation returns false.
     fn reads_raw(&self, _record: &LogRecord) -> bool {
         false
     }
 
-    /// Announces that the worker skipped a bad record. Earlier records may not have been offered yet.
-    /// The default does nothing.
+    /// Notifies the sink that the worker skipped a bad record. The call can come before earlier
+    /// records have been passed to [`Self::put`]. The default implementation does nothing.
     fn skipped(&mut self, _record: &LogRecord) {}
 
-    /// Announces that the log no longer has offset `from` of a partition, and that reading continues
-    /// at `to`. The default accepts that.
+    /// Notifies the sink that offset `from` of a partition is no longer in the log, so reading
+    /// continues at offset `to`. The default implementation returns `Ok`.
     ///
     /// # Errors
     /// If the sink cannot continue without those records. The run then ends.
@@ -292,15 +310,21 @@ pub trait SinkTask: Send {
     /// With [`crate::Retry::Backoff`] the worker asks again later. Otherwise the task fails.
     async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets, ConnectorError>;
 
-    /// Returns the progress of the target. `accepted` is as in [`Self::pre_commit`]. The worker calls
-    /// this before every poll, so it must not block. With the default, `None`, records count as
-    /// confirmed once `pre_commit` reports them as durable.
+    /// Reports which records the target system has confirmed. `accepted` has, for each partition,
+    /// the offset after the last record that [`Self::put`] took.
+    ///
+    /// The worker calls this before every poll, so it must not block. The default implementation
+    /// returns `None`. Records then count as confirmed once [`Self::pre_commit`] returns their
+    /// offsets.
     fn progress(&self, _accepted: &SinkOffsets) -> Option<SinkProgress> {
         None
     }
 
-    /// Returns a failure of background writing. The worker checks it after every poll, even without
-    /// records. If it ends the run, a clean shutdown comes first. The default is `None`.
+    /// Returns the current failure of the sink's background writes, if there is one. The default
+    /// implementation returns `None`.
+    ///
+    /// The worker calls this after every poll, even one without records. If the failure ends the
+    /// task, the worker shuts the task down cleanly first.
     fn trouble(&self) -> Option<SinkFailure> {
         None
     }
@@ -309,9 +333,11 @@ pub trait SinkTask: Send {
     /// The worker calls this before every poll. The default does nothing.
     fn set_paused(&mut self, _paused: bool) {}
 
-    /// Finishes or stops background writes for these partitions within seconds, so that the final
-    /// `pre_commit` covers everything written. It is not called for partitions that were lost to
-    /// another group member. The default does nothing.
+    /// Finishes or cancels the background writes for `partitions`, so that the final `pre_commit`
+    /// covers everything written. It must return within seconds.
+    ///
+    /// It is not called for partitions that another consumer has already taken over. The default
+    /// implementation does nothing.
     async fn drain(&mut self, _partitions: &[TopicPartition]) {}
 
     /// Announces that the partitions are no longer assigned. The sink must discard their records
@@ -325,8 +351,8 @@ pub trait SinkTask: Send {
     /// progress (rule U4). Must not block.
     fn activity(&self) -> String;
 
-    /// Returns the numbers in the [`Self::activity`] sentence as named values. The default is
-    /// empty.
+    /// Returns the numbers from the [`Self::activity`] status message as name-value pairs. The
+    /// default implementation returns an empty list.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
     }

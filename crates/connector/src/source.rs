@@ -18,14 +18,16 @@ use crate::{
 /// The topics that a source writes its records to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Routing {
-    /// One trail: a topic with one partition and one owner that is never compacted (rule R2). The
-    /// worker creates it before the task starts.
+    /// All records go to one topic, called a trail, which has one partition and is never compacted
+    /// (rule R2).
+    ///
+    /// Only this connector writes to the topic. The worker creates it before the task starts.
     Trail(String),
     /// One topic per table, whose name starts with this prefix and a dot. The worker creates each
     /// topic before its first record.
     Tables(String),
-    /// Topics that others may also write to. The worker creates a missing topic before its first
-    /// record.
+    /// Records go to the listed topics, which other producers may also write to. The worker creates
+    /// a missing topic before its first record.
     Shared(Vec<String>),
 }
 
@@ -43,12 +45,13 @@ impl Routing {
 /// The topics that a source uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topics {
-    /// The topics for its records.
+    /// The topics that receive the source's data records.
     pub routing: Routing,
     /// The compacted topic for table descriptions (rule R4), created before the task starts. `None`
     /// for a source without tables.
     pub schema: Option<String>,
-    /// Further topics, created before the task starts.
+    /// Auxiliary topics for the source's own data, such as a journal. The worker creates them
+    /// before the task starts.
     pub side: Vec<SideTopic>,
 }
 
@@ -66,7 +69,7 @@ pub struct SideTopic {
 /// The clients that may write to a side topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writers {
-    /// Only the connector.
+    /// Only the connector may write to the topic.
     Connector,
     /// Any client with write access to the topic.
     Anybody,
@@ -127,7 +130,7 @@ pub struct SkippedRow {
     pub key: Option<Bytes>,
     /// As much of the row as the source could read, for the dead-letter topic.
     pub value: Option<Bytes>,
-    /// The row's position in the source's history.
+    /// The position of the row's change in the source database's log.
     pub hw: Option<Hw>,
 }
 
@@ -164,8 +167,10 @@ pub trait TaskStore: Send + Sync {
         Ok(Some(topic.to_owned()))
     }
 
-    /// Passes the committed records of each partition of a topic to `take`, newest first, until it
-    /// breaks for that partition. A missing topic is empty, and so is every topic by default.
+    /// Reads each partition of a topic backwards, and passes its committed records to `take`.
+    /// Reading a partition stops when `take` returns `Break`.
+    ///
+    /// A missing topic is treated as empty. The default implementation reads nothing.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -177,11 +182,13 @@ pub trait TaskStore: Send + Sync {
         Ok(())
     }
 
-    /// Stores `offset` as [`Self::store`] does, under a new generation, and returns that
-    /// generation. It may be called only during [`SourceTask::start`].
+    /// Starts a new [`Generation`], stores `offset` with it, and returns the generation. It may be
+    /// called only during [`SourceTask::start`].
+    ///
+    /// It waits for acknowledgements in the same way as [`Self::store`].
     ///
     /// # Errors
-    /// As [`Self::store`].
+    /// If the log did not acknowledge the offset. It may or may not be stored.
     async fn start_generation(&self, offset: &SourceOffset) -> Result<Generation, ConnectorError> {
         self.store(offset).await.map(|()| Generation::mint())
     }
@@ -191,11 +198,14 @@ pub trait TaskStore: Send + Sync {
         false
     }
 
-    /// Counts and logs a skipped row, and writes it to the dead-letter topic if there is one. Call
-    /// it before a poll returns a position that covers the row. The default rejects the row.
+    /// Reports a row that the source skips. The worker counts and logs the row, and writes it to
+    /// the dead-letter topic if there is one.
+    ///
+    /// Call this before `poll` returns a position past the row. The default implementation returns
+    /// the row's error.
     ///
     /// # Errors
-    /// The row's own error if errors are not tolerated, or the log's.
+    /// Returns the row's error if errors are not tolerated, or the error from writing to the log.
     async fn skip(&self, row: SkippedRow) -> Result<(), ConnectorError> {
         Err(row.error)
     }
@@ -204,7 +214,7 @@ pub trait TaskStore: Send + Sync {
 /// An operator's request to change a stored offset.
 #[derive(Clone, Debug)]
 pub struct OffsetChange {
-    /// The stored offset.
+    /// The offset that is currently stored, if any.
     pub current: Option<SourceOffset>,
     /// The requested offset, or `None` to remove the stored one.
     pub wanted: Option<SourceOffset>,
@@ -215,11 +225,12 @@ pub struct OffsetChange {
 /// A source's answer to an [`OffsetChange`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OffsetDecision {
-    /// The worker stores this offset. The source may have added fields to the requested one.
+    /// The change is accepted, and the worker stores the contained offset. The source may have
+    /// added fields to the requested offset.
     Accepted(Option<SourceOffset>),
     /// The change is rejected, and the stored offset stays as it is.
     Refused {
-        /// The reason, with the positions involved.
+        /// The reason that the offset change was rejected, including the source positions involved.
         what: String,
         /// The action that the operator should take.
         remedy: String,
@@ -239,7 +250,8 @@ pub enum ExactlyOnce {
 /// The form in which a source returns its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordForm {
-    /// Bytes ([`SourceRecord`](crate::SourceRecord)). Converters and transforms do not apply.
+    /// The source returns serialized bytes ([`SourceRecord`](crate::SourceRecord)). Converters and
+    /// transforms do not apply.
     Encoded,
     /// Connect values ([`ValueRecord`](crate::ValueRecord)), which the worker transforms and
     /// converts.
@@ -266,8 +278,8 @@ pub trait SourceConnector: Send + Sync {
     /// Returns the definition of the source's own configuration keys.
     fn config(&self) -> &ConfigDef;
 
-    /// Returns the URL syntax with which `highwater capture` creates this connector. The default
-    /// has none.
+    /// Returns the parser for the database URLs from which `highwater capture` creates this
+    /// connector. The default implementation returns `None`.
     fn url_form(&self) -> Option<&'static dyn UrlForm> {
         None
     }
@@ -290,11 +302,14 @@ pub trait SourceConnector: Send + Sync {
         Ok(vec![properties.clone()])
     }
 
-    /// Returns one configuration per partition for a task that reads several, built as in
-    /// [`Self::tasks`]. The default is empty, which means that the task reads one partition.
+    /// Splits the configuration of a task that reads several source partitions into one
+    /// configuration per partition.
     ///
-    /// The worker runs a [`SourceTask`] for each concurrently, with its own offset and generation
-    /// and with at-least-once delivery. They start, stop and fail together.
+    /// The rules of [`Self::tasks`] apply to the result. The default implementation returns an
+    /// empty list, which means that the task reads one partition.
+    ///
+    /// The worker runs one [`SourceTask`] per configuration concurrently. Each has its own offset
+    /// and generation, and delivers at least once. They start, stop and fail together.
     fn readers(
         &self,
         _properties: &BTreeMap<String, String>,
@@ -310,7 +325,8 @@ pub trait SourceConnector: Send + Sync {
     /// Returns the topics that the worker creates and checks for this configuration.
     fn topics(&self, config: &Config) -> Topics;
 
-    /// Returns the form of all records of this class. The default is [`RecordForm::Encoded`].
+    /// Returns whether this connector class produces serialized bytes or Kafka Connect values. The
+    /// default is [`RecordForm::Encoded`].
     fn form(&self) -> RecordForm {
         RecordForm::Encoded
     }
@@ -320,17 +336,23 @@ pub trait SourceConnector: Send + Sync {
         &[]
     }
 
-    /// Returns a fingerprint of the settings that decide which events are captured. It must change
-    /// whenever a transaction's events would be numbered differently. The worker compares it with
-    /// the stored one at each start to decide whether a new generation begins (rule P4).
+    /// Returns a fingerprint of the settings that select the captured events, such as the table
+    /// list.
+    ///
+    /// The fingerprint must change whenever the events of a transaction would be numbered
+    /// differently. The worker compares it with the stored fingerprint at each start, to decide
+    /// whether to begin a new generation (rule P4).
     fn fingerprint(&self, config: &Config) -> String;
 
-    /// Returns the offset before the transaction that `offset` is inside, or `None` if `offset` is
-    /// between transactions. The task starts there if the set of captured data has changed.
+    /// If `offset` is in the middle of a source transaction, returns the offset just before that
+    /// transaction. Otherwise returns `None`.
+    ///
+    /// A task restarts from the returned offset if the set of captured tables or events has
+    /// changed.
     fn before_open_transaction(&self, offset: &SourceOffset) -> Option<SourceOffset>;
 
-    /// Describes a stored offset for the offsets API: what is safe, and where a restart resumes.
-    /// The default adds no description.
+    /// Returns sentences that explain a stored offset to an operator, such as where a restart would
+    /// resume. The offsets API shows them. The default implementation returns none.
     fn explain(&self, _offset: &SourceOffset) -> Vec<String> {
         Vec::new()
     }
@@ -346,11 +368,11 @@ pub trait SourceConnector: Send + Sync {
         change: &OffsetChange,
     ) -> Result<OffsetDecision, ConnectorError>;
 
-    /// Checks an offset change whose request does not specify whether changes may be skipped, as in
-    /// Kafka Connect's API. The default forbids skipping.
+    /// Checks an offset change that was requested through Kafka Connect's REST API, which has no
+    /// option to allow skipping changes. The default implementation forbids skipping.
     ///
     /// # Errors
-    /// As [`Self::check_offset_change`].
+    /// If the source cannot be queried. The offset is then left unchanged.
     async fn check_plain_offset_change(
         &self,
         config: &Config,
@@ -359,7 +381,8 @@ pub trait SourceConnector: Send + Sync {
         self.check_offset_change(config, change).await
     }
 
-    /// Returns an offset's position in the notation of [`MoveTarget::Position`]. The default has none.
+    /// Formats an offset as a position that an operator can pass to [`MoveTarget::Position`], such
+    /// as an LSN. The default implementation returns `None`.
     fn position_text(&self, _offset: &SourceOffset) -> Option<String> {
         None
     }
@@ -370,9 +393,12 @@ pub trait SourceConnector: Send + Sync {
         None
     }
 
-    /// Resolves and checks the target of a move, and describes its consequences. Skipping is allowed,
-    /// because the worker asks the operator to confirm it. Must not modify the source, and may be
-    /// called while the task runs. The default accepts only whole offsets, and counts nothing.
+    /// Plans an operator's move of the stored offset: resolves the target to an offset, validates
+    /// it, and describes the consequences.
+    ///
+    /// The plan may skip changes, because the worker asks the operator to confirm that. This method
+    /// must not modify the source, and may be called while the task runs. The default
+    /// implementation accepts only complete offsets, and does not count the affected records.
     ///
     /// # Errors
     /// [`MoveTarget::invalid`], [`MoveTarget::refused`], or the error of querying the source.
@@ -409,10 +435,11 @@ pub trait SourceConnector: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns true if [`Self::examine`] continues after the first problem that it finds.
+    /// Returns true if the `highwater doctor` check, [`Self::examine`], reports all problems
+    /// instead of only the first.
     ///
-    /// The default is false. The worker then does not examine a failed connector, because its
-    /// status already shows the first problem.
+    /// The default is false. The worker then skips the check for a failed connector, whose status
+    /// already shows the first problem.
     fn finds_every_fault(&self) -> bool {
         false
     }
@@ -452,9 +479,11 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Validates a configuration whose values have the right types, and reports each problem under
-    /// its key. [`Self::task`] reports problems that belong to no single key. The default finds
-    /// none.
+    /// Returns the problems in a configuration, each attributed to one key. The worker has already
+    /// checked the value types.
+    ///
+    /// Problems that involve no single key are reported by [`Self::task`]. The default
+    /// implementation returns an empty list.
     fn problems(&self, _config: &Config) -> Vec<Problem> {
         Vec::new()
     }
@@ -474,10 +503,11 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Frees what the source retains for a stopped connector, when an operator deletes the
-    /// connector and asks for that. Must free only what the stored `offset` proves to be this
-    /// connector's. Returns a description of what was freed, or `None` if there was nothing (the
-    /// default).
+    /// Frees the resources that the source database keeps for a stopped connector, such as a
+    /// replication slot. It is called on request when an operator deletes the connector.
+    ///
+    /// It must free a resource only if the stored `offset` proves that this connector owns it.
+    /// Returns a description of what was freed, or `None` if there was nothing (the default).
     ///
     /// # Errors
     /// If the resource belongs to someone else or is in use, or the source cannot be queried.
@@ -505,8 +535,10 @@ pub trait SourceConnector: Send + Sync {
         false
     }
 
-    /// Returns whether the source's own settings decide about undeliverable rows. If so, the worker
-    /// never skips its encoded records, whatever `errors.tolerance` says. The default is false.
+    /// Returns true if the source has its own settings for handling rows that cannot be delivered.
+    ///
+    /// The worker then ignores `errors.tolerance` for the source's serialized records, and never
+    /// skips one. The default is false.
     fn has_own_error_handling(&self) -> bool {
         false
     }
@@ -559,26 +591,29 @@ pub trait SourceTask: Send {
     /// not confirm a position to the source that is not stored.
     async fn stop(&mut self);
 
-    /// Returns true while the task yields nothing until its newest position is
-    /// [`committed`](Self::committed). The worker then stores that position without waiting for
-    /// the flush or transaction interval. The default is false.
+    /// Returns true if the task will produce no more records until its latest position has been
+    /// stored and passed to [`Self::committed`].
+    ///
+    /// The worker then stores that position at once, without waiting for the flush or transaction
+    /// interval. The default is false.
     fn awaits_commit(&self) -> bool {
         false
     }
 
-    /// Returns one sentence for the status: what the task is doing and whether it is making
-    /// progress (rule U4). It is called between polls, like `facts` and `hold`, and none of them
-    /// may block.
+    /// Returns one sentence for the status that says what the task is doing and whether it is
+    /// making progress (rule U4). The worker calls this between polls, so it must not block.
     fn activity(&self) -> String;
 
-    /// Returns the numbers in the [`Self::activity`] sentence as named values. The default is
-    /// empty.
+    /// Returns the numbers from the [`Self::activity`] status message as name-value pairs. It must
+    /// not block. The default implementation returns an empty list.
     fn facts(&self) -> Vec<Fact> {
         Vec::new()
     }
 
-    /// Returns every stale table that no waiting or running snapshot will repair. It is called
-    /// between polls. The default has none.
+    /// Returns the tables whose delivered rows may differ from the source, and for which no
+    /// snapshot is queued or running.
+    ///
+    /// The worker calls this between polls. The default implementation returns an empty list.
     fn stale_tables(&self) -> Vec<StaleTable> {
         Vec::new()
     }
@@ -602,7 +637,7 @@ pub trait SourceTask: Send {
     }
 
     /// Returns the data, such as WAL, that the source was retaining for the task at the last check.
-    /// The default is `None`.
+    /// It must not block. The default is `None`.
     fn hold(&self) -> Option<Hold> {
         None
     }

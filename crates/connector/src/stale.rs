@@ -1,10 +1,12 @@
 //! Stale tables, whose rows at consumers may differ from the rows in the source database.
 
-/// A table of which consumers have wrong rows until an operator requests a snapshot.
+/// A table whose delivered rows may differ from the source database until an operator requests a
+/// new snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StaleTable {
     /// The table's name, in the form that a snapshot request accepts.
     pub table: String,
-    /// The cause, as a clause without row values.
+    /// A short phrase that says why the table's delivered rows may be wrong. It must not contain
+    /// row values.
     pub reason: String,
 }

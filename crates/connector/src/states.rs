@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 /// Name of the record header that holds encoded [`ColumnStates`].
 pub const STATES_HEADER: &str = "hw.states";
 
-/// Columns whose value in the row's image is a placeholder (rule R1).
+/// The columns for which a change record has a placeholder instead of the real value, such as
+/// unchanged TOAST columns (rule R1).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ColumnStates {
     /// Columns that the statement did not change and the source did not send.

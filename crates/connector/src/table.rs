@@ -1,4 +1,5 @@
-//! Table descriptions (rule R4), kept in a schema topic beside the trail.
+//! Table descriptions (rule R4), which list a table's columns. A source connector writes them to a
+//! separate schema topic.
 
 use std::borrow::Cow;
 
@@ -6,13 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::TableIdentity;
 
-/// Returns the name of a trail's schema topic.
+/// Returns the name of the topic that holds the table descriptions for the change topic `trail`.
 pub fn schema_topic(trail: &str) -> String {
     format!("{trail}.schema")
 }
 
-/// Returns a table's qualified name as used in descriptions and streams, such as `public.orders`. A
-/// part that is empty or contains a dot or quote is quoted, as in `"My.Schema"."Order.Items"`, so
+/// Returns a table's qualified name as used in descriptions and streams, such as `public.orders`.
+///
+/// A part that is empty or contains a dot or quote is quoted, as in `"My.Schema"."Order.Items"`, so
 /// two tables never share a name.
 pub fn qualified_name(qualifier: &str, table: &str) -> String {
     let mut name = String::with_capacity(qualifier.len() + 1 + table.len());
@@ -20,7 +22,8 @@ pub fn qualified_name(qualifier: &str, table: &str) -> String {
     name
 }
 
-/// Returns a table's qualified name in a database with containers, such as `PDB1.HR.EMP`.
+/// Returns a three-part table name, such as `PDB1.HR.EMP`. `container` is, for example, an Oracle
+/// pluggable database.
 pub fn contained_name(container: &str, qualifier: &str, table: &str) -> String {
     format!("{}.{}", name_part(container), qualified_name(qualifier, table))
 }
@@ -60,18 +63,18 @@ pub struct TableKey {
     pub version: u32,
 }
 
-/// A table's structure from a given position on. It is the JSON value of a record in the schema
-/// topic.
+/// One version of a source table's structure, which applies from a given log position onward. It is
+/// stored as JSON in the schema topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TableDescription {
     /// The table's qualified name, such as `public.orders`.
     pub table: String,
     /// Description version, starting at 1.
     pub version: u32,
-    /// Source position from which this version applies, as order-preserving text like
-    /// [`crate::Hw::position`].
+    /// The source log position from which this version of the table applies. It has the same
+    /// sortable format as [`crate::Hw::position`].
     pub from_position: String,
-    /// Event index from which this version applies.
+    /// The index of the first event at `from_position` to which this version of the table applies.
     pub from_index: u64,
     /// Columns in the source's order.
     pub columns: Vec<Column>,

@@ -1,25 +1,27 @@
-//! The `hw.tail` header of offset records (rule P2). It lists the last records written, which the
-//! log must still contain.
+//! The `hw.tail` header of a stored source offset (rule P2). It identifies the last records written
+//! before the offset, so that their loss from the log can be detected.
 
 use serde::{Deserialize, Serialize};
 
 /// Name of the offset record header that holds an encoded [`Tail`].
 pub const TAIL_HEADER: &str = "hw.tail";
 
-/// The last record that was written to one partition before the offset record.
+/// The location and id of the last record that a source wrote to one topic partition before its
+/// offset was stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TailEntry {
-    /// Topic written to.
+    /// The topic that the record was written to.
     pub topic: String,
-    /// Partition written to.
+    /// The partition that the record was written to.
     pub partition: i32,
     /// Offset of the last record written to the partition.
     pub offset: i64,
-    /// Text of that record's [`crate::RecordId`]; empty for a record without `hw` header.
+    /// The record's [`crate::RecordId`] as text. Empty if the record has no `hw` header.
     pub id: String,
 }
 
-/// One entry for each partition written to since the previous offset record.
+/// The last record in each topic partition that a source has written to since its previous offset
+/// was stored.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Tail(pub Vec<TailEntry>);

@@ -11,7 +11,7 @@ pub enum PropertyOutcome {
     Changed,
     /// The property has no equivalent and is omitted.
     Dropped,
-    /// The property needs manual action.
+    /// The property cannot be translated automatically, so the user must handle it.
     Manual,
 }
 
@@ -27,14 +27,16 @@ impl PropertyOutcome {
     }
 }
 
-/// The report line for one property.
+/// One line of a configuration translation report, which says what happened to one property.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Translated {
-    /// Name of the original property. An unset property is listed if its default matters.
+    /// The name of the property in the original configuration. A property that was not set is also
+    /// reported if its default value matters.
     pub key: String,
     /// The outcome for this property.
     pub fate: PropertyOutcome,
-    /// The replacement, the reason that there is none, or the action to take. Never quotes a value.
+    /// An explanation for the user: the property's replacement, the reason that it has none, or the
+    /// action to take. It never includes the property's value.
     pub note: String,
 }
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-/// The part of a connector's configuration that a URL gives.
+/// The connector settings that are derived from a database URL.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct UrlSettings {
     /// The name of the database, which is also the connector's default name.
     pub database: String,
     /// The settings that connect to the database. They override those of an existing connector.
     pub connection: BTreeMap<String, String>,
-    /// Whether the URL names several databases, which cannot share a trail.
+    /// Whether the URL names several databases. Their changes cannot be written to one trail topic.
     pub has_several_databases: bool,
 }
 
@@ -25,25 +25,28 @@ pub trait UrlForm: Send + Sync {
     /// Returns the environment variable that supplies a password which the URL omits.
     fn password_variable(&self) -> &'static str;
 
-    /// Returns the key whose value, or whose first item, names the captured database.
+    /// Returns the configuration key that names the captured database. If the key's value is a
+    /// list, its first item is the database.
     fn database_key(&self) -> &'static str;
 
-    /// Returns this source's name for a key that most sources share, such as `database.password` or
-    /// `topic.prefix`. The default is the shared name.
+    /// Translates a common configuration key, such as `database.password`, to this source's name
+    /// for it. The default implementation returns `common` unchanged.
     fn key(&self, common: &'static str) -> &'static str {
         common
     }
 
-    /// Returns the keys, other than host, port and [`Self::database_key`], whose values tell two
-    /// databases apart. The default has none.
+    /// Returns the additional configuration keys that are needed to tell two databases apart,
+    /// besides the host, the port and [`Self::database_key`]. The default is an empty list.
     fn identity_keys(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// Reads a URL. `environment` looks up variables such as [`Self::password_variable`].
+    /// Parses a database URL into connector settings. `environment` looks up variables such as
+    /// [`Self::password_variable`].
     ///
     /// # Errors
-    /// A clause about the URL, such as "it has no user". It must not quote a password.
+    /// Returns the reason that the URL is invalid, such as "it has no user". The text must not
+    /// quote a password.
     fn settings(
         &self,
         url: &str,

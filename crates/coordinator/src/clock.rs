@@ -1,4 +1,4 @@
-//! The time that is passed to the state machines.
+//! The clock that gives the group and transaction coordinators the current time.
 
 use highwater_log::now_ms;
 use tokio::time::Instant;

@@ -9,13 +9,13 @@ use crate::group::registry::GroupRegistry;
 use crate::group::settings::GroupSettings;
 use crate::transaction::coordinator::{TransactionCoordinator, TransactionsConfig};
 
-/// Describes the metrics of both coordinators to the recorder.
+/// Registers the descriptions of the group and transaction metrics with the `metrics` recorder.
 pub fn describe_metrics() {
     crate::transaction::counters::describe();
     crate::group::counters::describe();
 }
 
-/// Limits of both coordinators.
+/// The settings of the group coordinator and the transaction coordinator.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CoordinatorConfig {
     /// Settings of the group coordinator.
@@ -24,8 +24,8 @@ pub struct CoordinatorConfig {
     pub transactions: TransactionsConfig,
 }
 
-/// The coordinators of one log. Clones share them. Their background tasks stop when the last clone
-/// is dropped.
+/// A handle to the group and transaction coordinators of one log. Clones share the coordinators,
+/// whose background tasks stop when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     groups: GroupCoordinator,
@@ -43,8 +43,8 @@ impl Coordinator {
         Self { groups, transactions }
     }
 
-    /// Stops the background tasks. The next start resumes unfinished work. Later requests receive a
-    /// retriable error.
+    /// Stops the coordinators' background tasks. Requests that arrive later receive a retriable
+    /// error. Unfinished work is resumed at the next start.
     pub async fn shutdown(&self) {
         self.transactions.tasks.shutdown().await;
         self.groups.shutdown().await;

@@ -16,7 +16,7 @@ pub enum CoordinatorError {
         /// The state topic being loaded.
         topic: &'static str,
     },
-    /// A state record is invalid although the log itself is intact.
+    /// A record in the coordinator's state topic cannot be decoded, although the log could read it.
     #[error(
         "{topic} contains invalid coordinator state at offset {offset}: {reason}; restore the topic from a \
          backup, or stop the server and delete the topic's directory, which loses its contents"
@@ -41,8 +41,8 @@ impl CoordinatorError {
         }
     }
 
-    /// Returns the error code for Kafka clients. Every error except an oversized batch is
-    /// retriable.
+    /// Returns the error code to send to a Kafka client. The code is retriable, unless a record
+    /// batch was too large for the state topic.
     pub fn kafka_code(&self) -> ErrorCode {
         match self {
             Self::Log(LogError::RecordTooLarge { .. }) => ErrorCode::UNKNOWN_SERVER_ERROR,

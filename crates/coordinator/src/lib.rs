@@ -1,8 +1,10 @@
 //! The group and transaction coordinators, which the broker calls.
 //!
-//! `group` and `transaction` each decide in a state machine without I/O that receives the time as
-//! an argument. Both keep their durable state in a `state_topic`, in Kafka's formats, and answer a
-//! client only after the change is on disk.
+//! The `group` and `transaction` modules each make their decisions in a state machine. The state
+//! machines do no I/O and receive the time as an argument.
+//!
+//! Each coordinator stores its state in a compacted topic (see `state_topic`), in Kafka's record
+//! formats. It answers a client only after the change is on disk.
 
 mod blocking;
 mod clock;

@@ -1,4 +1,4 @@
-//! A response that is produced later.
+//! A handle with which a caller waits for a coordinator's response.
 
 use tokio::sync::oneshot;
 

@@ -6,12 +6,12 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-/// A set of tasks that are aborted when it is dropped.
+/// A set of background tasks. Dropping the set aborts them.
 #[derive(Debug)]
 pub(crate) struct Tasks(Mutex<Option<JoinSet<()>>>);
 
-/// A weak handle that spawns tasks while their owner exists. A task can hold one without keeping
-/// itself alive.
+/// A weak handle for spawning tasks into a [`Tasks`] set. Because the handle is weak, a task that
+/// holds one does not prevent the set from being dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Spawner(Weak<Tasks>);
 
@@ -34,7 +34,7 @@ impl Tasks {
 }
 
 impl Spawner {
-    /// Spawns a task, unless the owner has been dropped or shut down.
+    /// Spawns a task, unless the [`Tasks`] set has been dropped or shut down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let Some(tasks) = self.0.upgrade() else { return };
         let mut tasks = tasks.0.lock();

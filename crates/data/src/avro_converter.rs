@@ -57,8 +57,8 @@ const FIXED: &[(&str, &str)] = &[
 const NO_CONTEXT: &str = "io.confluent.kafka.serializers.context.NullContextNameStrategy";
 const TOPIC_NAME: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 
-/// Options of Confluent's converter that have no effect here. They concern its caches, Java
-/// classes, or features that [`FIXED`] disables.
+/// Options of Confluent's converter that are accepted but have no effect. They configure its
+/// caches, Java classes, or features that Highwater does not support (see [`FIXED`]).
 const IDLE: &[&str] = &[
     "max.schemas.per.subject",
     "latest.cache.size",
@@ -173,13 +173,14 @@ pub struct AvroConverter {
     role: Role,
     auto_register: bool,
     keep_null: bool,
-    /// Registered schemas by topic and schema identity. Each entry holds its schema, so that the
-    /// identity cannot be reused.
+    /// A cache of registered schemas, keyed by topic and the Connect schema's memory address. Each
+    /// entry keeps its Connect schema alive, so that the address cannot be reused.
     written: Mutex<Cache<(String, usize), Registered>>,
-    /// Each topic's latest schema. Some transforms build an equal schema for every record.
+    /// The schema last registered for each topic. This cache serves transforms that build a new but
+    /// equal schema for every record.
     latest: Mutex<Cache<String, Registered>>,
-    /// Schema IDs by topic and Avro schema text. Used when a transform builds a new schema for
-    /// every record and those schemas alternate.
+    /// A cache of schema ids, keyed by topic and Avro schema text. It serves transforms that build
+    /// a new schema for every record and alternate between several schemas.
     ids: Mutex<Cache<(String, Arc<str>), u32>>,
     read: Mutex<Cache<u32, AvroSchema>>,
 }
@@ -244,7 +245,8 @@ impl AvroConverter {
         self.encode(topic, schema, value).await.map(|(_, bytes)| Some(bytes))
     }
 
-    /// Returns the schema's ID, and the bytes of the record.
+    /// Serializes a value in Confluent's wire format, and returns its schema's registry id together
+    /// with the bytes.
     pub(crate) async fn encode(
         &self,
         topic: &str,

@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use crate::error::DataError;
 use crate::schema::Schema;
 
-/// An approximate LRU cache with two generations. An entry is young when it is inserted or used.
-/// When the young generation reaches half the capacity, it replaces the old one, whose entries are
-/// dropped.
+/// An approximate LRU cache made of two maps, `young` and `old`.
+///
+/// Inserting or using an entry puts it in `young`. When `young` reaches half the capacity, `old` is
+/// discarded and `young` takes its place.
 #[derive(Debug)]
 pub(crate) struct Cache<K, V> {
     young: HashMap<K, V>,
@@ -45,12 +46,12 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     }
 }
 
-/// Capacity of a [`SchemaMemo`]. If it were smaller than a source's number of tables, every record
-/// would get a new schema, which would also miss the converter's cache.
+/// The capacity of a [`SchemaMemo`]. It should exceed a source's number of tables. Otherwise
+/// schemas are rebuilt for every record, which also defeats the converter's cache.
 const REMEMBERED: usize = 1000;
 
-/// A schema and the schema derived from it. The first is held so that its identity cannot be
-/// reused.
+/// A cache entry: the original schema and the schema derived from it. The original is kept alive so
+/// that its address, the cache key, cannot be reused.
 type Made = (Schema, Schema);
 
 /// A cache of derived schemas, so that all records of a topic share one schema instance instead of

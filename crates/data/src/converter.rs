@@ -78,9 +78,11 @@ fn options_of(class: &str) -> Vec<&'static str> {
     options
 }
 
-/// Returns a problem for each option that no converter has, because a misspelt option would
-/// otherwise be ignored. `prefix` is prepended to suggested names. Options of another converter are
-/// [`idle_options`].
+/// Returns an error for each option that no converter recognizes, so that misspellings are not
+/// silently ignored.
+///
+/// `prefix` is prepended to any suggested name. Options that belong to a different converter are
+/// reported by [`idle_options`] instead.
 pub fn unknown_options(options: &BTreeMap<String, String>, prefix: &str) -> Vec<Problem> {
     let known: Vec<_> = converters(Role::Value).into_iter().flat_map(options_of).collect();
     let unknown = options.keys().filter(|name| {
@@ -93,8 +95,8 @@ pub fn unknown_options(options: &BTreeMap<String, String>, prefix: &str) -> Vec<
     unknown.map(|name| Problem::new(name, message(name))).collect()
 }
 
-/// Returns the options that `class` does not have. Many configurations contain such options, left
-/// over from a change of converter class.
+/// Returns the names in `options` that the converter `class` does not recognize. Such options are
+/// often left over from a previously configured converter.
 pub fn idle_options<'a>(class: &str, options: &'a BTreeMap<String, String>) -> Vec<&'a str> {
     let known = options_of(class);
     options.keys().map(String::as_str).filter(|name| !known.contains(name)).collect()
@@ -152,10 +154,12 @@ impl Converter {
         self.write_with_headers(topic, &[], schema, value).await
     }
 
-    /// Like [`Self::write`], with the record's headers, from which CloudEvents can take attributes.
+    /// Serializes a value for a topic, given the record's headers. The CloudEvents converter can
+    /// take attributes from those headers.
     ///
     /// # Errors
-    /// As [`Self::write`], or a required header is missing.
+    /// Fails if the value cannot be serialized, the registry rejects its schema, or a required
+    /// header is missing.
     pub async fn write_with_headers(
         &self,
         topic: &str,
@@ -176,11 +180,12 @@ impl Converter {
         }
     }
 
-    /// Like [`Self::write_with_headers`], but the converter may append record headers to `added`.
-    /// Apicurio's Avro converter puts the schema's id there.
+    /// Serializes a record's key or value, and appends to `added` any headers that the converter
+    /// produces. Apicurio's Avro converter stores the schema id in such a header.
     ///
     /// # Errors
-    /// As [`Self::write_with_headers`].
+    /// Fails if the value cannot be serialized, the registry rejects its schema, or a required
+    /// header is missing.
     pub async fn write_record(
         &self,
         topic: &str,
@@ -219,10 +224,12 @@ impl Converter {
         self.read_record(bytes, &[]).await
     }
 
-    /// Like [`Self::read`], with the record's headers, which may hold the schema's id.
+    /// Deserializes a record's key or value, given the record's headers, which may hold the schema
+    /// id.
     ///
     /// # Errors
-    /// As [`Self::read`].
+    /// Fails if this converter cannot read the bytes, or if the registry does not know their
+    /// schema.
     pub async fn read_record(
         &self,
         bytes: Option<&Bytes>,

@@ -12,9 +12,10 @@ use crate::value::{Map, SchemaAndValue, Value};
 /// Maximum nesting depth of lists and maps. Anything deeper is read as a string.
 const DEEPEST: usize = 64;
 
-/// Maximum average number of times that each character may be scanned. Text that turns out not to
-/// be a list or map is parsed again, with its contents, so without a limit the time would double
-/// with each level.
+/// The limit on parsing work, as a multiple of the input's length.
+///
+/// Text that fails to parse as a list or map is parsed again as another type. Without a limit,
+/// parsing time would double with each level of nesting.
 const MAX_READS_PER_CHAR: usize = 64;
 
 /// Parses a text into a value with an inferred schema. The text `null` yields null without a
@@ -352,7 +353,8 @@ const fn width(kind: &Type) -> Option<u8> {
     })
 }
 
-/// Converts an item to the common schema, which does not allow null.
+/// Converts a list or map item to `schema`, the type common to all items. Fails for a null item,
+/// unless there is no common schema.
 fn aligned(schema: Option<&Schema>, value: Value) -> Result<Value, NoMatch> {
     let Some(schema) = schema else { return Ok(value) };
     if value.is_null() {

@@ -111,7 +111,8 @@ pub(crate) fn json_keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// One schema instance for all string values, because caches look schemas up by identity.
+/// The schema shared by all deserialized strings. A single instance is used because schema caches
+/// are keyed by memory address.
 static OPTIONAL_STRING: LazyLock<Schema> =
     LazyLock::new(|| Schema::new(Type::String).optional(true));
 static OPTIONAL_BYTES: LazyLock<Schema> = LazyLock::new(|| Schema::new(Type::Bytes).optional(true));

@@ -21,9 +21,11 @@ pub enum Type {
     Boolean,
     String,
     Bytes,
-    /// An array with the given item schema, which is `None` if every item seen was null.
+    /// An array, with the schema of its items. The schema is `None` if it could not be inferred
+    /// because all items were null.
     Array(Option<Schema>),
-    /// A map with the given key and value schemas. `None` has the same meaning as for an array.
+    /// A map, with the schemas of its keys and values. A schema is `None` if it could not be
+    /// inferred because all keys or values were null.
     Map(Option<Schema>, Option<Schema>),
     Struct(Fields),
 }

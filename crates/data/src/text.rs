@@ -27,7 +27,8 @@ pub(crate) struct Forms {
     java: DateFormat,
 }
 
-/// The parsed formats. Never `None`, because the patterns are constants that a test covers.
+/// The parsed date, time and timestamp patterns. Always `Some` in practice, because the patterns
+/// are constants that a test checks.
 pub(crate) static FORMS: LazyLock<Option<Forms>> = LazyLock::new(|| {
     let form = |pattern| DateFormat::new(pattern).ok();
     Some(Forms {
@@ -103,8 +104,8 @@ fn scalar(out: &mut String, value: &Value) -> bool {
     true
 }
 
-/// Formats a moment as a time if it is before 1970-01-02, as a date if it is at midnight, and
-/// otherwise as a timestamp.
+/// Formats Unix milliseconds as Connect does: as a time of day if before 1970-01-02, as a date if
+/// exactly midnight, and otherwise as a timestamp.
 fn moment(ms: i64) -> Result<String, DataError> {
     let form = FORMS.as_ref().map(|forms| {
         if ms < DAY {

@@ -10,8 +10,8 @@ use reqwest::Url;
 /// The server setting that lists the URLs to which HTTP sinks may send.
 pub const ALLOWED_URLS: &str = "worker.allowed_urls";
 
-/// URL prefixes that are compared by scheme, host, port and whole path segments. The default allows
-/// nothing.
+/// The URL prefixes to which an HTTP sink may post. A URL matches a prefix if the scheme, host,
+/// port and leading path segments are equal. The default list allows no URL.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AllowedUrls(Vec<Url>);
 
@@ -19,7 +19,7 @@ impl AllowedUrls {
     /// Parses the entries of [`ALLOWED_URLS`].
     ///
     /// # Errors
-    /// If an entry is not an HTTP URL, or has a part that is not compared.
+    /// If an entry is not an HTTP URL, or has a user, password, query, fragment or wildcard.
     pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, Problem> {
         let entry = |(number, text): (usize, &str)| {
             let problem = |why: &str| Problem::new(ALLOWED_URLS, format!("entry {number} {why}"));
@@ -32,8 +32,10 @@ impl AllowedUrls {
         (1..).zip(entries).map(entry).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Checks that the URL is allowed. The error gives the reason and the remedy. It names only the
-    /// URL's origin, because many services put a token into the path.
+    /// Checks that `url` is under an allowed prefix. The error message explains how to allow it.
+    ///
+    /// The message shows only the URL's scheme, host and port, because many services put a secret
+    /// token in the path.
     pub(crate) fn check(&self, url: &Url) -> Result<(), String> {
         if self.0.iter().any(|prefix| covers(prefix, url)) {
             return Ok(());
@@ -53,7 +55,8 @@ impl fmt::Display for AllowedUrls {
     }
 }
 
-/// Parses a URL, which resolves its `.` and `..` segments. The error never quotes the text.
+/// Parses an `http` or `https` URL and resolves its `.` and `..` path segments. The error message
+/// never quotes the URL, which may contain a secret.
 pub(crate) fn http_url(text: &str) -> Result<Url, &'static str> {
     let url = Url::parse(text.trim()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     url.ok_or("must be a URL that begins with https:// or http://")

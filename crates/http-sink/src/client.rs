@@ -1,4 +1,4 @@
-//! Sends one signed request.
+//! The HTTP client that signs and sends the sink's requests.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -18,11 +18,11 @@ use crate::settings::{Body, Settings, URL};
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time after which an idle connection is closed. Many servers close theirs after 5 s, and a
-/// request that races with that close fails.
+/// The time after which the client closes an idle connection. Many servers close idle connections
+/// after 5 s, and a request sent at that moment would fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The parts of a request that are the same in every attempt.
+/// A request's idempotency key and body, which stay the same when the request is retried.
 pub(crate) struct Request {
     id: String,
     body: Bytes,
@@ -41,7 +41,8 @@ impl Request {
     }
 }
 
-/// A response without its body, which could echo secrets or row data.
+/// A response's status and `Retry-After` delay. The body is discarded, because it could contain
+/// secrets or row data from the request.
 pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) retry_after: Option<Duration>,
@@ -65,7 +66,8 @@ impl Client {
         Ok(Self { http, settings })
     }
 
-    /// Sends the request once. The error is the reason that no response arrived.
+    /// Sends the request once, without retrying. If no response arrives, returns a message that
+    /// gives the cause.
     pub(crate) async fn post(&self, Request { id, body }: &Request) -> Result<Response, String> {
         let Settings { url, signer, timeout: limit, .. } = &self.settings;
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();

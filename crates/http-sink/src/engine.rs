@@ -1,4 +1,5 @@
-//! Delivers batches in the background: retries them, and splits them to find a rejected record.
+//! Delivers batches of records in the background and retries failed requests. A rejected batch is
+//! split repeatedly to find the record that the receiver rejects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,11 +30,12 @@ pub(crate) struct Engine {
 
 pub(crate) struct State {
     pub(crate) queue: Queue,
-    /// The running deliveries, by serial number.
+    /// The batches that are being delivered, keyed by a serial number that each delivery gets when
+    /// it starts.
     pub(crate) deliveries: BTreeMap<u64, Delivery>,
     serial: u64,
     pub(crate) is_paused: bool,
-    /// The end of the latest `Retry-After`, which applies to all requests of the task.
+    /// The time before which the task sends no request, as set by the latest `Retry-After` header.
     not_before: Instant,
     /// The error that ends the task.
     pub(crate) failure: Option<ConnectorError>,
@@ -46,7 +48,8 @@ pub(crate) struct State {
 /// The delivery of one batch. Dropping it cancels its request.
 pub(crate) struct Delivery {
     pub(crate) partition: TopicPartition,
-    /// The time of the current request's first failure, and the cause of its last one.
+    /// The time at which the current request first failed, and the cause of its latest failure.
+    /// `None` if the request has not failed.
     pub(crate) failing: Option<(Timestamp, String)>,
     pub(crate) is_waiting: bool,
     pub(crate) task: JoinHandle<()>,
@@ -59,7 +62,7 @@ impl Drop for Delivery {
 }
 
 impl State {
-    /// Returns the time that is left of the latest `Retry-After`.
+    /// Returns the remaining time for which the receiver's `Retry-After` header forbids sending.
     pub(crate) fn requested_wait(&self) -> Duration {
         self.not_before.saturating_duration_since(Instant::now())
     }
@@ -90,7 +93,8 @@ impl Engine {
         self.state.lock()
     }
 
-    /// Changes the state, then starts the deliveries that have become possible.
+    /// Applies `change` to the engine's state. Then starts a delivery for each batch that may be
+    /// sent, up to the limit on concurrent requests.
     pub(crate) fn change(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
         let mut state = self.state();
         change(&mut state);
@@ -116,7 +120,8 @@ impl Engine {
         });
     }
 
-    /// Sends a batch. The halves of a rejected batch are sent one after the other, to keep the order.
+    /// Sends a batch. If the receiver rejects it, splits it in half and repeats until the rejected
+    /// record is isolated. The halves are sent one after the other, to keep the records in order.
     async fn deliver(&self, serial: u64, batch: &[Arc<Message>]) -> Result<(), ConnectorError> {
         let settings = &self.client.settings;
         let mut parts = vec![batch];
@@ -143,7 +148,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Sends a request until its status is one that is not retried.
+    /// Sends a request, retrying it until the response has a status that is not retriable. Returns
+    /// that status.
     async fn send(&self, serial: u64, request: &Request) -> StatusCode {
         let settings = &self.client.settings;
         let (mut backoff, mut due) = (settings.backoff.clone(), Instant::now());
@@ -174,8 +180,8 @@ impl Engine {
         }
     }
 
-    /// Waits until `due` has passed and the task may send. If the delivery `serial` has been
-    /// cancelled, the future never completes.
+    /// Waits until the time `due`, and until the task is allowed to send. Never completes if the
+    /// delivery numbered `serial` has been cancelled.
     async fn wait(&self, serial: u64, due: Instant) {
         loop {
             let left = due.saturating_duration_since(Instant::now());

@@ -1,4 +1,5 @@
-//! The sink's errors. They name the receiver by its origin, and never quote a response.
+//! The HTTP sink's errors. Their messages show only the scheme, host and port of the URL, and never
+//! include a response body.
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, LogRecord, Problem};
 use highwater_net::http::StatusCode;
@@ -12,7 +13,8 @@ pub(crate) fn invalid(Problem { key, message }: Problem) -> ConnectorError {
     ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
 }
 
-/// Formats a status with the standard reason phrase, not the receiver's.
+/// Formats a status as, for example, `HTTP 404 Not Found`. The reason phrase is the standard one,
+/// never text from the receiver.
 pub(crate) fn status_text(status: StatusCode) -> String {
     let reason = status.canonical_reason().unwrap_or_default();
     format!("HTTP {} {reason}", status.as_u16()).trim_end().to_owned()
@@ -37,8 +39,10 @@ pub(crate) fn refused(origin: &str, status: StatusCode) -> ConnectorError {
     stopped(format!("{origin} answered {}", status_text(status)), remedy)
 }
 
-/// Returns the error for `count` consecutive rejected records. Some receivers answer a wrong
-/// signature or token with the status of a bad record.
+/// Returns the error that stops the task after the receiver has rejected `count` records in a row.
+///
+/// So many rejections usually point to a configuration problem. For example, some receivers answer
+/// a wrong signature or token with the same status as an invalid record.
 pub(crate) fn rejects_all(origin: &str, status: StatusCode, count: u64) -> ConnectorError {
     let what = format!(
         "{origin} rejected {count} records in a row, the last with {}, so the cause is probably \

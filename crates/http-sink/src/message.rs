@@ -1,4 +1,5 @@
-//! Turns a record into JSON, with its idempotency key and the key that orders it.
+//! Converts a record to a JSON message, and computes the message's idempotency key and ordering
+//! key.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,8 +23,11 @@ use crate::settings::Body;
 pub(crate) struct Message {
     /// The idempotency key.
     pub(crate) id: String,
-    /// A hash of the table and key. Messages with the same hash stay in order. `None` keeps the
-    /// message in order with all others of its partition.
+    /// A hash of the record's key and, for a database change, its table. Messages with the same
+    /// hash are delivered in order.
+    ///
+    /// With `None`, the message may neither overtake nor be overtaken by any message of its
+    /// partition.
     pub(crate) order_key: Option<u64>,
     pub(crate) json: Bytes,
     /// The original record, kept for the dead-letter topic.
@@ -31,7 +35,9 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// Builds the message of a record: from its stored bytes if it is raw, or else from its values.
+    /// Builds the JSON message for a record. If `is_raw` is true, the record's key and value are
+    /// copied as they are stored in the topic. Otherwise, the converted key and value are
+    /// serialized.
     pub(crate) fn new(
         (record, is_raw): (&SinkRecord, bool),
         topic_id: &str,
@@ -78,7 +84,8 @@ pub(crate) fn is_json(record: &LogRecord) -> bool {
     record.key.iter().chain(&record.value).all(|bytes| payload(bytes).is_some())
 }
 
-/// Returns a JSON object, or its payload if Connect's converter wrapped it with a schema.
+/// Returns `bytes` as text if they are a JSON object, and otherwise `None`. If the object is Kafka
+/// Connect's `{"schema": …, "payload": …}` wrapper, returns only the payload.
 fn payload(bytes: &[u8]) -> Option<&str> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -93,7 +100,8 @@ fn payload(bytes: &[u8]) -> Option<&str> {
     wrapped.or_else(|_| serde_json::from_str(text)).ok().map(RawValue::get)
 }
 
-/// Returns the headers as text. Of several with one name, the last is kept.
+/// Returns the record's headers as a JSON object with text values. If several headers have the same
+/// name, the last one is kept.
 fn headers(record: &SinkRecord, is_raw: bool) -> Result<serde_json::Value, DataError> {
     let mut headers = Map::new();
     if is_raw {
@@ -113,7 +121,8 @@ fn headers(record: &SinkRecord, is_raw: bool) -> Result<serde_json::Value, DataE
     Ok(headers.into())
 }
 
-/// Copies a record, so that it does not keep the whole fetch response in memory.
+/// Copies a record's bytes into new buffers. The original shares the buffer of a whole fetch
+/// response, and would keep all of that buffer in memory.
 fn detached(record: &LogRecord) -> LogRecord {
     let mut record = record.clone();
     let headers = record.headers.iter_mut().map(|(_, value)| value);
@@ -142,7 +151,8 @@ fn record_id(record: &LogRecord, hw: Option<&Hw>, topic_id: &str) -> String {
     }
 }
 
-/// Hashes the parts into text that is safe in a header and has no dot, as signatures require.
+/// Hashes `parts` into an id that is valid in an HTTP header. The id has no dot, because Standard
+/// Webhooks signatures use dots as separators.
 pub(crate) fn hashed<'a>(prefix: &str, parts: impl IntoIterator<Item = &'a [u8]>) -> String {
     let mut context = digest::Context::new(&digest::SHA256);
     for part in parts {

@@ -1,8 +1,8 @@
-//! Decides which messages may be sent, and how far offsets may advance. It does no I/O.
+//! Decides which messages may be sent, and which offsets may be committed. This module does no I/O.
 //!
-//! A message may be sent once every earlier message that it conflicts with is complete, or precedes
-//! it in the same batch. Two messages of a partition conflict if they have the same order key, or if
-//! one has none.
+//! Two messages of a partition must stay in order if they have the same `order_key`, or if either
+//! has none. The later message may be sent only after the earlier one is delivered or skipped, or
+//! after the earlier one in the same batch.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::message::Message;
 
 /// The queue takes no more messages once it holds this many bytes.
 const MAX_BYTES: usize = 32 << 20;
-/// The lower and upper bounds of the queue's capacity, in messages. Within them, the queue holds
-/// two batches for each concurrent request.
+/// The minimum and maximum capacity of the queue, in messages. The capacity is two full batches per
+/// concurrent request, clamped to this range.
 const CAPACITY: (usize, usize) = (1000, 20_000);
 
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct Limits {
     pub(crate) batch_bytes: usize,
 }
 
-/// Consecutive or independent messages of one partition, in order. It is never empty.
+/// A non-empty list of messages from one partition that are sent together, in offset order.
 pub(crate) type Batch = Vec<Arc<Message>>;
 
 struct Entry {
@@ -34,16 +34,16 @@ struct Entry {
 
 struct Partition {
     name: TopicPartition,
-    /// The incomplete messages, in order.
+    /// The messages that are not yet delivered or skipped, in offset order.
     entries: VecDeque<Entry>,
-    /// The highest offset that was taken.
+    /// The highest offset in this partition that has been taken for sending.
     highest_taken: i64,
     is_draining: bool,
 }
 
 pub(crate) struct Queue {
     limits: Limits,
-    /// The queued partitions, least recently served first.
+    /// The queues of the individual partitions. The partition whose turn it is to send comes first.
     partitions: VecDeque<Partition>,
     len: usize,
     bytes: usize,
@@ -54,7 +54,7 @@ impl Queue {
         Self { limits, partitions: VecDeque::new(), len: 0, bytes: 0 }
     }
 
-    /// Returns the number of incomplete messages.
+    /// Returns the number of messages that are not yet delivered or skipped.
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -88,7 +88,8 @@ impl Queue {
         })
     }
 
-    /// Removes messages that were delivered or skipped. They are a part of one batch.
+    /// Removes delivered or skipped messages from the queue. All `messages` must come from the same
+    /// batch.
     pub(crate) fn complete(&mut self, messages: &[Arc<Message>]) {
         let Some(name) = messages.first().map(|first| &first.record.from) else { return };
         let Some(partition) = self.partitions.iter_mut().find(|it| it.name == *name) else {
@@ -104,8 +105,8 @@ impl Queue {
         });
     }
 
-    /// Returns the offsets that are safe to commit: each `accepted` offset, lowered to the
-    /// partition's first incomplete message.
+    /// Returns the offsets that are safe to commit. For each partition, this is the offset of its
+    /// first undelivered message, or its offset in `accepted` if that is lower.
     pub(crate) fn durable(&self, accepted: &SinkOffsets) -> SinkOffsets {
         let mut durable = accepted.clone();
         for Partition { name, entries, .. } in &self.partitions {
@@ -116,9 +117,11 @@ impl Queue {
         durable
     }
 
-    /// Starts draining these partitions: a message is sent only if a later one has already been
-    /// sent. The durable offset then covers everything that was sent, and the partition's next
-    /// owner repeats nothing.
+    /// Prepares to hand partitions over to another task. From now on, a message of these partitions
+    /// is sent only if a message with a higher offset was already sent.
+    ///
+    /// The committed offset can then advance past every sent message, so the partition's next owner
+    /// sends no duplicates.
     pub(crate) fn drain(&mut self, names: &[TopicPartition]) {
         self.partitions.iter_mut().for_each(|it| it.is_draining |= names.contains(&it.name));
     }

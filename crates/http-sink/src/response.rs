@@ -1,11 +1,12 @@
-//! Decides what a response means.
+//! Classifies an HTTP response as delivered, retriable, rejected or fatal, and parses its
+//! `Retry-After` header.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
 use highwater_net::http::header::{DATE, HeaderMap, RETRY_AFTER};
 
-/// The longest `Retry-After` that is honoured.
+/// The longest wait that a `Retry-After` header can cause. A longer value is reduced to this one.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// The outcome of a request, as determined by the HTTP status of its response.
@@ -16,7 +17,8 @@ pub(crate) enum ResponseOutcome {
     Retry,
     /// The receiver does not accept a record in the request.
     Rejected,
-    /// The receiver would answer every request like this, so the task stops.
+    /// The status indicates a problem that affects every request, such as wrong credentials, so the
+    /// task stops.
     Refused,
 }
 
@@ -24,7 +26,7 @@ pub(crate) enum ResponseOutcome {
 pub(crate) struct Statuses(Vec<RangeInclusive<u16>>);
 
 impl Statuses {
-    /// Reads items such as `429` and `500-599`.
+    /// Parses a list of HTTP statuses and status ranges, such as `429` and `500-599`.
     pub(crate) fn parse(items: &[&str]) -> Result<Self, &'static str> {
         let range = |item: &&str| {
             let (first, last) = item.split_once('-').unwrap_or((item, item));
@@ -40,7 +42,8 @@ impl Statuses {
     }
 }
 
-/// The statuses that do not stop the task.
+/// The HTTP statuses that cause a retry, and those that mark a record as rejected. Any other
+/// failure status stops the task.
 pub(crate) struct StatusRules {
     pub(crate) retried: Statuses,
     pub(crate) rejected: Statuses,
@@ -57,8 +60,11 @@ impl StatusRules {
     }
 }
 
-/// Reads `Retry-After` (RFC 9110, section 10.2.3). A date is compared with the response's `Date` if
-/// there is one, because the receiver's clock may differ from `now`.
+/// Returns the wait that the `Retry-After` header requests (RFC 9110, section 10.2.3).
+///
+/// If the header contains a date, the wait is measured from the response's `Date` header, because
+/// the receiver's clock may differ from the local one. Without a `Date` header, it is measured from
+/// `now`.
 pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
     let date = |name| httpdate::parse_http_date(text(name)?).ok();

@@ -1,4 +1,5 @@
-//! The sink's configuration keys and their validation. No message quotes a URL or a header value.
+//! The sink's configuration keys and their validation. Validation errors never quote a URL or a
+//! header value, because these can contain secrets.
 
 use std::time::Duration;
 
@@ -33,18 +34,20 @@ const TLS_CERTIFICATE: &str = "http.tls.certificate";
 const TLS_KEY: &str = "http.tls.key";
 
 pub(crate) const KEYS: &[ConfigKey] = &keys! {
-    /// URL that receives the POST requests. It must be under the server's `worker.allowed_urls`. A
-    /// user and password in it are sent as basic authentication.
+    /// URL that receives the POST requests. It must match a prefix in the server setting
+    /// `worker.allowed_urls`. A user and password in the URL are sent as basic authentication.
     URL: Text, None, High;
     /// Up to 4 Standard Webhooks secrets (`whsec_…`), separated by commas or white space. Each one
     /// signs every request. Empty: requests are not signed.
     SECRETS: Password, Some(""), High;
     /// Value of an extra request header, such as `http.headers.Authorization`.
     "http.headers.<name>": Password, None, Medium;
-    /// `record` sends a JSON object with the record's id, location, key, value and headers. `value`
-    /// sends only the value, and cannot be used with batches.
+    /// Content of the request body. `record` sends a JSON object with the record's id, topic
+    /// position, key, value and headers. `value` sends only the value, and cannot be used with
+    /// batches.
     BODY: Choice(&["record", "value"]), Some("record"), Medium;
-    /// Maximum number of records in a request. Above 1, every body is a JSON array.
+    /// Maximum number of records in a request. If the maximum is above 1, every request body is a
+    /// JSON array.
     BATCH_RECORDS: Int { min: 1, max: 10_000 }, Some("1"), Medium;
     /// Maximum size of a batch's body, in bytes. A larger record is sent alone.
     BATCH_BYTES: Int { min: 1, max: 16 << 20 }, Some("1048576"), Low;
@@ -53,19 +56,22 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     REQUESTS: Int { min: 1, max: 64 }, Some("8"), Medium;
     /// Timeout from the start of a request, including the connection, to the response's headers.
     TIMEOUT: Int { min: 1, max: 600_000 }, Some("30000"), Low;
-    /// Longest delay before the first retry. It doubles with each further retry.
+    /// Maximum delay before the first retry, in milliseconds. The maximum doubles with each further
+    /// retry. The actual delay is random, between half the maximum and the maximum.
     FIRST_BACKOFF: Int { min: 1, max: 3_600_000 }, Some("500"), Low;
     /// Upper limit of the delay between retries, unless `Retry-After` asks for more.
     MAX_BACKOFF: Int { min: 1, max: 3_600_000 }, Some("60000"), Low;
-    /// Statuses after which a request is retried, until `errors.retry.timeout`.
+    /// HTTP statuses after which a request is retried. Retries continue until
+    /// `errors.retry.timeout` expires.
     RETRIED: List, Some("408,409,425,429,500-599"), Low;
-    /// Statuses that mark a record as bad, so that `errors.tolerance` applies. This list takes
-    /// precedence over `http.retry.statuses`. A failure in neither list stops the task.
+    /// HTTP statuses that mark a record as bad, so that `errors.tolerance` applies. This list takes
+    /// precedence over `http.retry.statuses`. A failure status in neither list stops the task.
     REJECTED: List, Some("400,413,422"), Low;
-    /// With `errors.tolerance=all`, the number of rejected records that are skipped without a
-    /// delivery between them. The next rejection stops the task. -1: no limit.
+    /// Maximum number of consecutive rejected records that are skipped with `errors.tolerance=all`.
+    /// One more rejection stops the task. A successful delivery resets the count. -1: no limit.
     MAX_REJECTIONS: Int { min: -1, max: i64::MAX }, Some("20"), Low;
-    /// Trusted certificate authorities as PEM text, usually `${file:PATH}`. Empty: the system's.
+    /// Trusted certificate authorities as PEM text, usually `${file:PATH}`. Empty: the operating
+    /// system's authorities are trusted.
     TLS_CA: Text, Some(""), Low;
     /// Client certificate chain for mutual TLS, as PEM text.
     TLS_CERTIFICATE: Text, Some(""), Low;
@@ -73,7 +79,8 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     TLS_KEY: Password, Some(""), Low;
 };
 
-/// Headers that the sink sets, or that would change the target or the framing of a request.
+/// Headers that `http.headers.<name>` may not set. The sink either sets them itself, or they would
+/// change the target or the framing of a request.
 const RESERVED_HEADERS: [&str; 14] = [
     "connection",
     "content-encoding",
@@ -99,10 +106,10 @@ pub(crate) enum Body {
     Batch,
 }
 
-/// A validated configuration. It has no `Debug`, because it holds secrets.
+/// The sink's validated configuration. It does not implement `Debug`, because it contains secrets.
 pub(crate) struct Settings {
     pub(crate) url: Url,
-    /// The scheme, host and port: the only parts of the URL that are shown.
+    /// The URL's scheme, host and port. Logs and error messages show only these parts of the URL.
     pub(crate) origin: String,
     pub(crate) headers: HeaderMap,
     pub(crate) signer: Signer,

@@ -6,7 +6,8 @@ use ring::hmac;
 
 const MAX_SECRETS: usize = 4;
 
-/// Signs each request with every secret, so that a receiver can change its secret at any time.
+/// Signs each request once with every configured secret. A receiver can therefore switch from an
+/// old secret to a new one at any time.
 pub(crate) struct Signer(Vec<hmac::Key>);
 
 impl Signer {

@@ -1,5 +1,5 @@
-//! The sink's task. `put` only queues records, because a request can take longer than the task may
-//! stay away from its consumer group.
+//! The HTTP sink task. Its `put` method only queues records, which are sent in the background.
+//! Waiting for a slow request could make the task miss its consumer group's poll deadline.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,9 +28,12 @@ pub(crate) struct HttpTask {
     client: Arc<Client>,
     converter: JsonConverter,
     topic_ids: HashMap<Arc<str>, String>,
-    /// True once the worker has offered a raw record, which shows that the connector has no
-    /// transforms. Without this flag, a record that transforms have emptied would look raw, and its
-    /// stored bytes would be sent.
+    /// Whether the worker has called `reads_raw`, which it does only if the connector has no
+    /// transforms.
+    ///
+    /// A record's stored bytes are sent only if this flag is set. `SinkRecord::is_raw` alone is not
+    /// enough: it is also true for a record that a transform has emptied, whose original content
+    /// must not be sent.
     gets_raw: AtomicBool,
     /// The delivery engine. `None` before `start` and after `stop`.
     engine: Option<Arc<Engine>>,
@@ -78,8 +81,8 @@ impl HttpTask {
     }
 }
 
-/// Cancels the task's requests. The worker drops a task that does not stop in time, and the
-/// requests must end with the task.
+/// Cancels the task's HTTP requests. This is needed because the worker drops a task that does not
+/// stop in time, without waiting for `stop` to cancel them.
 impl Drop for HttpTask {
     fn drop(&mut self) {
         self.end();

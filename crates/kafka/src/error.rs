@@ -22,7 +22,8 @@ pub enum KafkaError {
         code: i16,
         /// Kafka's name of the code, such as `OFFSET_OUT_OF_RANGE`.
         name: &'static str,
-        /// The broker's own message, with a leading separator, or empty.
+        /// The broker's error message, prefixed with a separator so that it can be appended to this
+        /// error's text. Empty if the broker sent none.
         detail: String,
     },
     /// The topic or partition does not exist.
@@ -62,8 +63,8 @@ pub enum KafkaError {
         code: Option<i16>,
         /// Description of the cause.
         detail: String,
-        /// If true, the writer is unusable and must be recreated. Otherwise it continues without
-        /// the record.
+        /// True if the writer is unusable and must be recreated. False if only this record was
+        /// rejected and the writer can continue.
         fatal: bool,
     },
     /// Another producer has taken the transactional id.
@@ -90,8 +91,8 @@ pub enum KafkaError {
         /// The error reported by the cluster.
         detail: String,
     },
-    /// The writer's group lease expired, so its work may have been reassigned to another member.
-    /// Nothing was sent after the expiry.
+    /// The time for which this group member could rely on its assignment has expired, so another
+    /// member may have taken over its work. The writer sent nothing after the expiry.
     #[error("this group member's lease has expired; no more records are written")]
     LeaseEnded,
     /// A commit received no definite response. The transaction may or may not be committed.

@@ -43,8 +43,8 @@ fn jaas_config(input: &[u8]) {
     }
 }
 
-/// Runs the client side of RFC 7677's example. The input holds the server's first and final
-/// messages, one per line.
+/// Runs the client side of the SCRAM login in RFC 7677's example. The input supplies the server's
+/// first and final messages, one per line.
 fn scram_answers(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (first, last) = text.split_once('\n').unwrap_or((text, ""));

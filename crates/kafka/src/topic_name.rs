@@ -14,7 +14,7 @@ pub fn is_topic_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The embedded log applies the same rule when it creates topics.
+    /// Checks that this crate and the embedded log accept the same topic names.
     #[test]
     fn topic_name_rule_matches_the_embedded_log() {
         let (longest, longer) = ("n".repeat(249), "n".repeat(250));

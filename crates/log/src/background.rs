@@ -28,7 +28,7 @@ impl Stop {
         self.pause_until(Instant::now() + time.min(LONGEST_PAUSE))
     }
 
-    /// Like [`Stop::pause`], but sleeps until a deadline.
+    /// Sleeps until the deadline `until`. Returns false as soon as the stop signal is set.
     pub(crate) fn pause_until(&self, until: Instant) -> bool {
         let (stopped, wake) = &*self.0;
         let mut stopped = stopped.lock();

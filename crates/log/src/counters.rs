@@ -83,7 +83,8 @@ pub(crate) fn synced(took: Duration) {
     histogram!(SYNC).record(took);
 }
 
-/// Records a compaction pass that completed or was abandoned without an error.
+/// Updates the compaction metrics after a pass that ended without an error, even if it was stopped
+/// early.
 pub(crate) fn cleaned(bytes_read: u64, bytes_written: u64, records_removed: u64, took: Duration) {
     histogram!(COMPACTION).record(took);
     counter!(COMPACTION_READ).increment(bytes_read);
@@ -96,7 +97,8 @@ pub(crate) fn clean_failed() {
     counter!(COMPACTION_FAILURES).increment(1);
 }
 
-/// Records the result of a search for partitions to compact.
+/// Sets two compaction gauges: the highest uncompacted fraction of any partition, and the number of
+/// partitions that cannot be compacted.
 pub(crate) fn looked_for_dirt(greatest_ratio: f64, uncleanable: u32) {
     gauge!(DIRTIEST).set(greatest_ratio);
     gauge!(UNCLEANABLE).set(f64::from(uncleanable));

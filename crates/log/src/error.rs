@@ -7,7 +7,8 @@ use std::sync::Arc;
 use highwater_protocol::ErrorCode;
 use thiserror::Error;
 
-/// An error of the log. [`LogError::code`] is stable; the text is for people.
+/// An error from a log operation. [`LogError::code`] is stable across releases, but the message may
+/// change.
 #[derive(Clone, Debug, Error)]
 pub enum LogError {
     /// A file system operation failed.
@@ -34,7 +35,7 @@ pub enum LogError {
          a topic, or raise the limit"
     )]
     TotalLimit {
-        /// Bytes held by all partitions.
+        /// Total size of all partitions, in bytes.
         held: u64,
         /// The limit, in bytes.
         most: u64,
@@ -44,7 +45,7 @@ pub enum LogError {
     Locked {
         /// The data directory.
         path: PathBuf,
-        /// The id of that process, if known.
+        /// The id of the process that has locked the directory, if known.
         process: Option<u32>,
     },
     /// The data directory was written in a format that this program does not know.
@@ -52,12 +53,12 @@ pub enum LogError {
     OtherVersion {
         /// The data directory.
         path: PathBuf,
-        /// The format found.
+        /// The format version found in the data directory.
         found: String,
-        /// The format this program writes.
+        /// The format version that this program writes.
         known: u32,
     },
-    /// A file is corrupt at a position where recovery must not truncate.
+    /// A file is corrupt, and recovery cannot safely repair it by truncation.
     #[error("{} is corrupt at position {position}: {reason}; nothing was changed; restore the file from a backup or delete the topic", path.display())]
     Damaged {
         /// The corrupt file.
@@ -72,7 +73,7 @@ pub enum LogError {
     Offline {
         /// The partition, as `topic-index`.
         partition: String,
-        /// The cause and its remedy.
+        /// The reason why the partition could not be opened, and advice on how to fix it.
         reason: String,
     },
     /// An fsync failed. The partition reopens automatically. Unacknowledged records must be resent.
@@ -92,7 +93,7 @@ pub enum LogError {
     /// The topic or partition does not exist.
     #[error("topic or partition {name} does not exist; create it or correct the name")]
     UnknownPartition {
-        /// The requested name.
+        /// The name of the topic or partition that was not found.
         name: String,
     },
     /// The topic already exists.
@@ -113,15 +114,15 @@ pub enum LogError {
     /// The partition count is out of range.
     #[error("a topic must have 1 to {most} partitions, not {asked}")]
     InvalidPartitions {
-        /// The requested count.
+        /// The requested number of partitions.
         asked: i32,
-        /// The maximum count.
+        /// The maximum number of partitions.
         most: i32,
     },
     /// A topic setting that is unknown or out of range.
     #[error("setting {name}={value}: {reason}")]
     InvalidConfig {
-        /// The setting.
+        /// The name of the rejected setting.
         name: String,
         /// The rejected value.
         value: String,
@@ -162,9 +163,9 @@ pub enum LogError {
     Held {
         /// The partition, as `topic-index`.
         partition: String,
-        /// Name of the hold with the lowest offset.
+        /// Name of the retention hold that protects the lowest offset.
         hold: String,
-        /// The first held offset.
+        /// The first offset that the retention hold protects.
         from: i64,
     },
     /// The batch is incomplete or has a wrong checksum. It was damaged in transit and should be
@@ -179,7 +180,8 @@ pub enum LogError {
     InvalidRecord {
         /// The reason for the rejection.
         reason: String,
-        /// Indexes in the batch of up to 100 invalid records. Empty if the batch itself is invalid.
+        /// Positions within the batch of up to 100 invalid records. Empty if the error concerns the
+        /// batch as a whole.
         records: Vec<i32>,
     },
     /// The batch is larger than `max.message.bytes`.
@@ -204,8 +206,8 @@ pub enum LogError {
         least: i64,
         /// The latest timestamp currently allowed.
         most: i64,
-        /// The violated bound: `before` for `message.timestamp.before.max.ms`, or `after` for
-        /// `message.timestamp.after.max.ms`.
+        /// The limit that the timestamp violated: `before` means `message.timestamp.before.max.ms`,
+        /// and `after` means `message.timestamp.after.max.ms`.
         which: &'static str,
         /// Indexes in the batch of up to 100 invalid records.
         records: Vec<i32>,
@@ -216,10 +218,10 @@ pub enum LogError {
         /// Indexes in the batch of up to 100 invalid records.
         records: Vec<i32>,
     },
-    /// A gap in a producer's sequence.
+    /// A producer's batch does not have the next expected sequence number.
     #[error("producer {producer_id} sent sequence {found}, but {expected} was expected")]
     OutOfOrderSequence {
-        /// The producer.
+        /// The id of the producer that sent the batch.
         producer_id: i64,
         /// The expected sequence number.
         expected: i32,
@@ -232,11 +234,11 @@ pub enum LogError {
          replaced this producer"
     )]
     InvalidProducerEpoch {
-        /// The producer.
+        /// The id of the fenced producer.
         producer_id: i64,
-        /// The newest epoch seen.
+        /// The producer's newest epoch known to the partition.
         current: i16,
-        /// The received epoch.
+        /// The outdated producer epoch in the request.
         found: i16,
     },
     /// The batch is inconsistent with its producer's transaction state.
@@ -244,22 +246,23 @@ pub enum LogError {
         "a batch from producer {producer_id} was rejected: {reason}; abort the transaction and start a new one"
     )]
     InvalidTxnState {
-        /// The producer.
+        /// The id of the producer that sent the batch.
         producer_id: i64,
         /// The reason for the rejection.
         reason: String,
     },
-    /// The marker comes from a transaction coordinator that was fenced by a newer one.
+    /// A commit or abort marker came from a transaction coordinator that a newer coordinator has
+    /// replaced.
     #[error(
         "a marker for producer {producer_id} has coordinator epoch {found}, but the current epoch is \
          {current}; another coordinator replaced the sender"
     )]
     CoordinatorFenced {
-        /// The producer.
+        /// The id of the producer whose transaction the marker would end.
         producer_id: i64,
-        /// The newest epoch seen.
+        /// The newest coordinator epoch known to the partition.
         current: i32,
-        /// The received epoch.
+        /// The outdated coordinator epoch in the marker.
         found: i32,
     },
     /// The client's leader epoch is older than the partition's.
@@ -379,8 +382,7 @@ impl LogError {
         }
     }
 
-    /// Returns the error message, without the advice to the operator that an I/O error's message
-    /// includes.
+    /// Returns the error message. For an I/O error, the advice to the operator is left out.
     pub(crate) fn cause(&self) -> String {
         match self {
             Self::Io { action, path, source } => format!("{action} {}: {source}", path.display()),

@@ -65,7 +65,7 @@ fn producers(input: &[u8]) {
     }
 }
 
-/// Checks that a recovery point has exactly one valid encoding.
+/// Checks that formatting a parsed recovery point file reproduces the input bytes.
 fn point(input: &[u8]) {
     let Some(offset) = recovery_point::parse(input) else { return };
     assert_eq!(recovery_point::to_text(offset).as_bytes(), input);
@@ -117,7 +117,8 @@ fn transactions(input: &[u8]) {
     }
 }
 
-/// Checks that a parsed marker survives a round trip.
+/// Checks that a transaction marker parsed from the input is unchanged after encoding and parsing
+/// it again.
 fn marker(input: &[u8]) {
     let Ok(batch) = Batch::parse(&Bytes::copy_from_slice(input)) else { return };
     let Some(marker) = EndMarker::parse(&batch) else { return };

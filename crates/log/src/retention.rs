@@ -17,27 +17,29 @@ struct SegmentStats {
     greatest: i64,
 }
 
-/// The segments that retention keeps although they exceed its time or size limit.
+/// Selects which expired segments are protected from deletion during a retention run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RetentionExemption {
-    /// Segments that a retention hold protects or that are not yet archived. This is the normal
-    /// case.
+    /// Keep segments that a retention hold protects, and segments that are not yet archived. This
+    /// is the normal case.
     HeldAndUnarchived,
-    /// Only segments that a retention hold protects. Used when the log is full and the archive is
-    /// failing.
+    /// Keep only the segments that a retention hold protects, and delete unarchived ones. Used when
+    /// the log is full and the archive is failing.
     Held,
-    /// Only segments that are not yet archived. Used to override retention holds when the log is
-    /// full.
+    /// Keep only the segments that are not yet archived, and ignore retention holds. Used when the
+    /// log is full.
     Unarchived,
-    /// No segments. Used to override retention holds when the log is full and the archive is
-    /// failing.
+    /// Delete every expired segment, even if it is unarchived or under a retention hold. Used when
+    /// the log is full and the archive is failing.
     Nothing,
 }
 
 impl Partition {
-    /// Deletes the segments that exceed the retention time or size, and returns their number. If
-    /// all segments qualify, the active one is rolled and deleted too, as in Kafka. A topic that is
-    /// only compacted is left unchanged. Blocks on disk I/O.
+    /// Deletes the segments that exceed the topic's retention time or size, and returns their
+    /// number. Blocks on disk I/O.
+    ///
+    /// If all records have expired, the active segment is closed and deleted too, as in Kafka. Does
+    /// nothing for a topic whose `cleanup.policy` is only `compact`.
     ///
     /// # Errors
     /// An I/O error.
@@ -62,9 +64,11 @@ impl Partition {
         Ok(expired)
     }
 
-    /// Returns true if all segments, including the active one, exceed retention. The active segment
-    /// is then rolled, so that it can be archived and deleted. Returns false if any record is held
-    /// or not yet visible to all readers.
+    /// Returns true if retention may delete every segment, including the active one. The caller
+    /// then closes the active segment.
+    ///
+    /// Returns false if any record is under a retention hold or is not yet visible to
+    /// `read_committed` readers.
     fn all_go(&self, segments: &[Arc<Segment>], config: &TopicConfig, now_ms: i64) -> bool {
         let positions = self.positions();
         let held = crate::topic::hold::held_from(config, now_ms, self.place.index);
@@ -102,8 +106,8 @@ impl Partition {
         ends.take_while(|next| next.base_offset <= bound).count()
     }
 
-    /// Returns the size in bytes of the segments that only retention holds keep from deletion.
-    /// `spare` selects whether unarchived segments stay exempt.
+    /// Returns the bytes that retention could free if retention holds were ignored. `spare` selects
+    /// whether unarchived segments would still be kept.
     pub(crate) fn kept_by_holds(&self, spare: RetentionExemption, now_ms: i64) -> u64 {
         let config = self.config();
         if !config.cleanup.delete || config.holds.is_empty() || self.check_usable().is_err() {
@@ -119,8 +123,8 @@ impl Partition {
         kept.iter().map(|segment| segment.segment_end().size).sum()
     }
 
-    /// Implements DeleteRecords: advances the log start offset to `before` and returns the
-    /// resulting log start. -1 means the high watermark. Blocks on disk I/O.
+    /// Deletes the records below offset `before`, as a DeleteRecords request does. A value of -1
+    /// means the high watermark. Returns the new log start offset. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`LogError::OffsetOutOfRange`] above the high watermark, [`LogError::Held`] if a hold covers
@@ -166,9 +170,11 @@ impl Partition {
         }
     }
 
-    /// Advances the log start offset and deletes the segments below it. The caller holds the writer
-    /// lock. The new offset is made durable first, so that a crash never leaves a gap at the log
-    /// start. It also must not exceed the synced end.
+    /// Advances the log start offset to `offset` and deletes the segments below it.
+    ///
+    /// The caller must hold the writer lock. The new log start must not exceed the synced offset.
+    /// It is made durable before any segment is deleted, so that a crash leaves no gap at the start
+    /// of the log.
     fn raise_log_start(&self, offset: i64) -> Result<(), LogError> {
         if offset > self.positions().synced.offset {
             self.flush()?;
@@ -223,8 +229,8 @@ impl SegmentStats {
     }
 }
 
-/// Returns the number of oldest segments that exceed retention. The last of `segments` is active
-/// and never counts.
+/// Returns how many segments, counted from the oldest, exceed the retention time or size. The last
+/// element of `segments` is the active segment and is never counted.
 fn expired(segments: &[SegmentStats], config: &TopicConfig, now_ms: i64) -> usize {
     let closed = segments.get(..segments.len().saturating_sub(1)).unwrap_or_default();
     let by_time = config.retention_ms.map_or(0, |age| by_time(closed, now_ms.saturating_sub(age)));
@@ -233,8 +239,8 @@ fn expired(segments: &[SegmentStats], config: &TopicConfig, now_ms: i64) -> usiz
     by_time.max(by_size)
 }
 
-/// Counts the leading segments older than `oldest`. A segment without timestamps expires with the
-/// next segment that has them.
+/// Counts the segments at the start of `closed` whose records are all older than the timestamp
+/// `oldest`. A segment without timestamps expires together with the next segment that has them.
 fn by_time(closed: &[SegmentStats], oldest: i64) -> usize {
     let over = |segment: &SegmentStats| segment.greatest < oldest;
     let run = closed.iter().take_while(|segment| over(segment)).count();

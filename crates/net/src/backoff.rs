@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-/// The random part of a delay. It keeps clients that failed together from retrying together.
+/// The amount by which a retry delay is randomly shortened. Jitter keeps clients that failed at the
+/// same time from all retrying at the same time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Jitter {
     /// Use the exact delay.
     None,
-    /// Use between half and all of the delay.
+    /// Wait for a random time between half the delay and the whole delay.
     Half,
-    /// Use between none and all of the delay.
+    /// Wait for a random time between zero and the whole delay.
     Full,
 }
 
@@ -22,7 +23,8 @@ pub struct Backoff {
     attempts: u32,
 }
 
-/// From 20 ms to 1 s with half jitter, which suits retries against a nearby server.
+/// The default delays grow from 20 ms to 1 s and use [`Jitter::Half`]. They suit retries against a
+/// nearby server.
 impl Default for Backoff {
     fn default() -> Self {
         Self::new(Duration::from_millis(20), Duration::from_secs(1)).with_jitter(Jitter::Half)
@@ -35,7 +37,8 @@ impl Backoff {
         Self { first, max, jitter: Jitter::None, attempts: 0 }
     }
 
-    /// Sets the jitter, which applies after the maximum.
+    /// Sets the jitter, which randomly shortens each delay after the delay has been capped at the
+    /// maximum.
     #[must_use]
     pub const fn with_jitter(self, jitter: Jitter) -> Self {
         Self { jitter, ..self }
@@ -51,8 +54,8 @@ impl Backoff {
         self.next_delay_with(rand::random())
     }
 
-    /// Like [`Self::next_delay`], with the caller's random number: 0 gives the shortest delay that
-    /// the jitter allows, and 1 the longest.
+    /// Counts a failed attempt and returns the delay before the next one, using `random` for the
+    /// jitter. A `random` of 0 gives the shortest possible delay, and 1 the longest.
     pub fn next_delay_with(&mut self, random: f64) -> Duration {
         let delay = self.delay_at(self.attempts);
         self.attempts = self.attempts.saturating_add(1);
@@ -73,7 +76,8 @@ impl Backoff {
         self.attempts
     }
 
-    /// Returns to the first delay, after a success.
+    /// Resets the attempt count, so that the delays start again from the shortest. Call it after a
+    /// success.
     pub const fn reset(&mut self) {
         self.attempts = 0;
     }

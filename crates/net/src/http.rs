@@ -1,7 +1,7 @@
-//! HTTP/1.1 clients on `reqwest`.
+//! HTTP/1.1 clients built on `reqwest`.
 //!
-//! Two properties of `reqwest` apply to all of them. A request without an `Accept` header is sent
-//! with `Accept: */*`. The path segments `.` and `..` are resolved, even if percent-encoded.
+//! `reqwest` changes every request in two ways. It adds `Accept: */*` if there is no `Accept`
+//! header. It also resolves the path segments `.` and `..`, even if they are percent-encoded.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -51,8 +51,8 @@ pub fn causes<'a>(
     std::iter::successors(Some(error), |&error| error.source())
 }
 
-/// The reason that [`Client::send`] got no response. Each text is the root cause and contains no
-/// URL.
+/// The reason that [`Client::send`] got no complete response. A variant's string describes the root
+/// cause, and never contains the URL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HttpError {
     /// The URL is invalid, or name resolution or the TCP connection failed. Nothing was sent.
@@ -93,10 +93,11 @@ fn root_cause(error: &reqwest::Error) -> String {
     causes(error).last().unwrap_or(error).to_string()
 }
 
-/// Sends each request on a new connection.
+/// An HTTP client that opens a new connection for each request.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// The configuration for `https` URLs. With `None`, no server is trusted.
+    /// The TLS configuration for `https` URLs. With `None`, no server certificate is trusted, so
+    /// `https` requests fail.
     pub tls: Option<ClientConfig>,
     /// The time allowed for name resolution, the TCP connection and the TLS handshake.
     pub connect_timeout: Duration,
@@ -130,7 +131,8 @@ impl Client {
         timeout(self.response_timeout, exchange).await.unwrap_or(Err(HttpError::ResponseTimeout))
     }
 
-    /// Builds a client for one request. It notifies `connected` when its connection is ready.
+    /// Builds a `reqwest` client for one request. The client notifies `connected` once its
+    /// connection is established.
     fn build(&self, connected: Arc<Notify>) -> Result<reqwest::Client, HttpError> {
         let trust_none =
             || tls::client_config(Verification::Full(rustls::RootCertStore::empty()), None);

@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The shortest interval between two warnings.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 
-/// Admits a listener's connections while it has free slots.
+/// Limits the number of a listener's open connections. Each admitted connection occupies one slot.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     listener: &'static str,
@@ -35,7 +35,8 @@ impl ConnectionLimiter {
         Self::with_places_per_address(listener, limit, usize::MAX, on_reject)
     }
 
-    /// Like [`Self::new`], with an additional limit for each IP address.
+    /// Creates a limiter that allows `limit` connections in total, and `per_address` connections
+    /// from each IP address. See [`Self::new`] for the other arguments.
     pub fn with_places_per_address(
         listener: &'static str,
         limit: usize,
@@ -46,7 +47,10 @@ impl ConnectionLimiter {
         Self { listener, limit, per_address, slots: Arc::default(), on_reject, reported: None }
     }
 
-    /// Takes the result of `accept` and returns the connection with its slot, if it is admitted.
+    /// Decides whether to admit a connection, given the result of the listener's `accept` call.
+    ///
+    /// Returns the stream, the peer's address, and the connection's slot and eviction signal.
+    /// Returns `None` if `accept` failed or the connection is rejected.
     pub async fn admit<S>(
         &mut self,
         accepted: io::Result<(S, SocketAddr)>,
@@ -108,7 +112,8 @@ impl ConnectionLimiter {
     }
 }
 
-/// A connection's slot, which is released on drop.
+/// An open connection's entry in a [`ConnectionLimiter`]. The connection counts toward the limit
+/// until this value is dropped or the connection is evicted.
 #[derive(Debug)]
 pub struct ConnectionSlot {
     slots: Arc<Mutex<Slots>>,
@@ -133,7 +138,8 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// The signal that a connection has lost its slot and must close.
+/// The signal that a connection must close, because the [`ConnectionLimiter`] has evicted it to
+/// make room for a new one.
 #[derive(Debug)]
 pub struct Eviction(oneshot::Receiver<()>);
 
@@ -152,7 +158,7 @@ struct Slots {
     kept: HashMap<u64, IpAddr>,
     /// Connections that can be evicted, oldest first.
     pending: BTreeMap<u64, Pending>,
-    /// The number of slots that each address holds.
+    /// The number of open connections from each IP address.
     addresses: HashMap<IpAddr, usize>,
     next: u64,
 }
@@ -161,7 +167,8 @@ struct Slots {
 #[derive(Debug)]
 struct Pending {
     address: IpAddr,
-    /// Dropping this sender signals the eviction.
+    /// The sender for the connection's [`Eviction`] signal. Dropping it without sending a value
+    /// evicts the connection.
     kept: oneshot::Sender<()>,
 }
 
@@ -179,7 +186,8 @@ impl Slots {
         true
     }
 
-    /// Evicts the oldest pending connection, of one address if `of` is given.
+    /// Evicts the oldest connection that has not yet sent a whole request. If `of` is given, only
+    /// connections from that address are considered. Returns false if there is none to evict.
     fn evict(&mut self, of: Option<IpAddr>) -> bool {
         let matches = |pending: &Pending| of.is_none_or(|address| pending.address == address);
         let oldest = self.pending.iter().find(|(_, it)| matches(it)).map(|(number, _)| *number);

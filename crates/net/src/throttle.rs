@@ -1,15 +1,16 @@
-//! Limits how often a loop wakes up, without delaying events that are rare.
+//! Limits how often a busy loop wakes up. Events that arrive infrequently are not delayed.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Allows a burst of events in each period, and asks for a pause after more.
+/// A rate limiter that allows `burst` events per `period`. After each further event in the period,
+/// it tells the caller to pause.
 #[derive(Debug)]
 pub struct Throttle {
     burst: u32,
     period: Duration,
-    /// The start of the current period, and its events so far.
+    /// The start time of the current period, and the number of events in that period so far.
     current: Option<(Instant, u32)>,
 }
 
@@ -19,7 +20,8 @@ impl Throttle {
         Self { burst, period, current: None }
     }
 
-    /// Counts an event. Returns the pause before the next one, which is zero or the period.
+    /// Counts an event, and returns the time for which the caller should pause. The pause is zero
+    /// for the first `burst` events of a period, and one whole period after that.
     pub fn pause(&mut self, now: Instant) -> Duration {
         let current = self.current.filter(|(start, _)| now < *start + self.period);
         let (start, events) = current.unwrap_or((now, 0));

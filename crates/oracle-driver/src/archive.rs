@@ -57,8 +57,8 @@ impl Archive {
         hours.into_iter().map(hour).collect()
     }
 
-    /// Returns the hours since the end of the newest deleted log. Returns `None` if no log was
-    /// deleted, as in a new database.
+    /// Returns how many hours of redo are still available, measured from the end of the newest
+    /// deleted archived log. Returns `None` if no log was deleted, as in a new database.
     pub(crate) fn reach_h(&self) -> Option<u64> {
         let ended_s = self.logs.iter().filter(|log| log.is_deleted).map(|log| log.ended_s).max()?;
         Some(u64::try_from((self.now_s - ended_s) / HOUR_S).unwrap_or(0))

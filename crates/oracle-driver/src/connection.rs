@@ -1,4 +1,4 @@
-//! A driver connection and the loop of its thread.
+//! Opens an Oracle driver connection, and runs SQL requests on the thread that owns the connection.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, SyncSender};
@@ -71,9 +71,10 @@ fn config(database: &DatabaseSettings) -> Result<Config, Error> {
     })
 }
 
-/// Builds the connect descriptor. It requests large packets, because the driver reparses a response
-/// for each packet. It sets no retry delay, because the driver would also sleep after the last
-/// attempt.
+/// Builds the Oracle connect descriptor.
+///
+/// The descriptor requests large network packets, because the driver parses a response again after
+/// each packet. It sets no retry delay, because the driver would also sleep after the last attempt.
 fn connect_string(database: &DatabaseSettings) -> String {
     let (host, port, data) = match &database.target {
         Target::ConnectString(text) => return text.clone(),

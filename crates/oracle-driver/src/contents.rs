@@ -21,8 +21,8 @@ const COLUMNS: &str = "THREAD#, SCN, RS_ID, SSN, SRC_CON_ID, XIDUSN, XIDSLT, XID
 /// that LogMiner does not support.
 const OF_ROWS: &str = "OPERATION_CODE IN (1, 2, 3, 9, 10, 11, 28, 29, 68, 70, 71, 91, 92, 93, 255)";
 
-/// INTERNAL rows that end a statement on large objects (Debezium dbz#1735). Such a row has a real
-/// ROWID, and is not the first of its transaction.
+/// SQL condition that selects the INTERNAL LogMiner rows that mark the end of a statement on LOBs
+/// (Debezium dbz#1735). Such a row has a real ROWID, and is not the first of its transaction.
 const OF_STATEMENT_ENDS: &str =
     "OPERATION_CODE = 0 AND SUBSTR(ROW_ID, 7) <> 'AAAAAAAAAAAA' AND SEQUENCE# > 1";
 
@@ -63,8 +63,11 @@ pub(crate) fn query(query: &RowQuery, in_list_max: usize) -> Statement {
     Statement::select(COLUMNS, &from).with(binds)
 }
 
-/// Builds the condition for rows after their redo thread's mark, the redo address at which reading
-/// resumes. Rows without an address, and threads without a mark, are selected by SCN.
+/// Builds the SQL condition that selects LogMiner rows after the resume address of their redo
+/// thread.
+///
+/// A row is selected by SCN instead if it has no redo address, or if its thread has no resume
+/// address.
 fn behind_marks(query: &RowQuery, binds: &mut Binds) -> String {
     let mut any: Vec<_> = query.marks.iter().map(|mark| behind_mark(mark, binds)).collect();
     let threads: Option<Vec<_>> = query.marks.iter().map(|mark| mark.thread).collect();
@@ -91,7 +94,8 @@ fn behind_mark(mark: &RowMark, binds: &mut Binds) -> String {
     format!("({thread}(TRIM(RS_ID) > {above} OR (TRIM(RS_ID) = {at} AND SSN {from} {ssn})))")
 }
 
-/// Builds the conditions on object numbers, which are unique only within a container.
+/// Builds the SQL conditions that select the redo of captured tables by object ID. There are
+/// separate conditions for each container, because object IDs are unique only within a container.
 fn of_objects(query: &RowQuery, most: usize) -> impl Iterator<Item = String> {
     let by_container =
         grouped(query.objects.iter().map(|object| (object.container, object.number)));

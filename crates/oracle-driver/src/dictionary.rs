@@ -1,4 +1,5 @@
-//! Objects and layouts of tables, from the dictionary of all containers.
+//! Reads the object IDs and column layouts of tables from Oracle's data dictionary, across all
+//! containers.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use crate::statement::Statement;
 
 pub(crate) const PDB_LOGGING: &str = "CDB_SUPPLEMENTAL_LOGGING";
 
-/// Selects the stored columns in `CDB_TAB_COLS`. An XMLTYPE column is a virtual column over hidden storage.
+/// SQL condition on `CDB_TAB_COLS` that excludes virtual columns. XMLTYPE columns are kept, because
+/// Oracle lists them as virtual although their data is stored in hidden columns.
 pub(crate) const STORED: &str = "AND (VIRTUAL_COLUMN = 'NO' OR DATA_TYPE = 'XMLTYPE')";
 
 /// Container, owner and name of an object.
@@ -71,8 +73,8 @@ pub(crate) struct TableViews<'a> {
 }
 
 impl TableViews<'_> {
-    /// Reads the table's layout. The last DDL time is read last, so that it reveals a DDL that ran
-    /// between the other queries.
+    /// Reads the table's layout with several dictionary queries. The table's last DDL time is
+    /// queried last, so that a DDL statement that ran between the queries can be detected.
     pub(crate) fn layout(mut self, clock: Clock) -> Result<Option<TableLayout>, SessionError> {
         let columns: Vec<_> = self.columns()?.into_iter().map(|(column, _)| column).collect();
         let (primary_key, unique_indexes) = (self.primary_key()?, self.unique_indexes(&columns)?);
@@ -178,8 +180,11 @@ impl TableViews<'_> {
         })
     }
 
-    /// Reads a PDB's supplemental logging level, which can exceed the root's. Database users that
-    /// were set up by earlier releases lack the privilege to read it, and get `None`.
+    /// Reads the supplemental logging level of a pluggable database, which can be higher than the
+    /// root container's.
+    ///
+    /// A database user created by an earlier Highwater release lacks the privilege for this query.
+    /// The level is then reported as `None`.
     fn logging_of_pdb(&mut self) -> Result<SupplementalLogging, SessionError> {
         let query = Statement::select(
             "ALL_COLUMN, PRIMARY_KEY",

@@ -17,8 +17,8 @@ use crate::{doctor, redo_sample};
 /// Opens sessions with Oracle databases.
 #[derive(Debug, Default)]
 pub struct Driver {
-    /// The [`Login::threads`] counter of each user and database, so that a hung database cannot
-    /// exhaust the others' threads.
+    /// A counter of connection threads ([`Login::threads`]) for each user and database. Each has
+    /// its own thread limit, so a hung database does not block connections to other databases.
     threads: Mutex<BTreeMap<String, Arc<()>>>,
 }
 

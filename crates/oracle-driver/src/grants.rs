@@ -106,7 +106,8 @@ impl Grantee<'_> {
     }
 }
 
-/// Returns the statement without which a common user sees only the root container.
+/// Returns the `CONTAINER_DATA` statement that lets a common user see all containers. Without it,
+/// the user sees only the root container.
 pub(crate) fn container_data(user: &str) -> String {
     format!("ALTER USER {user} SET CONTAINER_DATA=ALL CONTAINER=CURRENT;")
 }

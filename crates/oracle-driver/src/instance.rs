@@ -84,8 +84,8 @@ pub(crate) fn archive_destinations(
     })
 }
 
-/// Lists the open transactions. One that is just starting shows no SCN, so it gets the SCN from
-/// before the query as a lower bound.
+/// Lists the database's open transactions. A transaction that is just starting has no start SCN
+/// yet, so the SCN read before the query is used as a lower bound.
 pub(crate) fn open_transactions(link: &mut Link) -> Result<Vec<OpenTransaction>, SessionError> {
     let before = current_scn(link)?;
     link.glance(

@@ -179,8 +179,10 @@ impl Link {
         Ok(all)
     }
 
-    /// Passes a query's rows to `take` until it breaks. Only this method distinguishes a timeout
-    /// from a lost connection, because its caller can retry with a smaller query.
+    /// Runs a query and passes each row to `take`, until `take` returns `Break` or the rows end.
+    ///
+    /// Unlike the other query methods, this one reports a timeout differently from a lost
+    /// connection, because its caller can retry with a smaller query.
     pub(crate) fn stream(
         &mut self,
         query: Statement,

@@ -6,8 +6,10 @@ use crate::cells::Cells;
 use crate::link::Link;
 use crate::statement::Statement;
 
-/// Lists the logs that match `query`. Online logs are queried first, so that one that is archived
-/// and overwritten in between still appears in the archived list.
+/// Lists the redo logs that match `query`.
+///
+/// Online logs are queried before archived logs. A log that is archived and overwritten between the
+/// two queries is therefore still found.
 pub(crate) fn logs(
     link: &mut Link,
     query: &LogQuery,

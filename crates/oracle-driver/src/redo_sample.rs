@@ -48,8 +48,10 @@ pub(crate) fn profile(
     Ok(profile)
 }
 
-/// Returns the newest archived log of each thread. If the database finds the logs of an SCN range
-/// itself (range mode), one log suffices, because its SCN range covers all threads.
+/// Returns the newest archived log of each redo thread.
+///
+/// If LogMiner selects the log files itself from an SCN range, only one log is returned, because
+/// mining that log's SCN range covers all threads.
 fn newest(link: &mut Link, topology: &Topology) -> Result<Vec<RedoLog>, SessionError> {
     let query = LogQuery {
         from: Scn(0),

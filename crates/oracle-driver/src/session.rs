@@ -23,7 +23,8 @@ pub(crate) struct DriverSession {
     link: Link,
     /// The RESETLOGS SCN of the connected incarnation.
     resetlogs: Scn,
-    /// The clock at the last LogMiner start. It is reread because its UTC offset can change.
+    /// The database's clock, as read when LogMiner was last started. It is read at each start
+    /// because its UTC offset can change.
     clock: Clock,
     /// The containers at the last dictionary query.
     containers: Containers,

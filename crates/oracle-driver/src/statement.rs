@@ -60,11 +60,12 @@ impl Statement {
         Self { sql: sql.into(), binds: Vec::new() }
     }
 
-    /// Builds a query. `from` includes the WHERE clause.
+    /// Builds a SELECT statement. `from` includes the WHERE clause.
     ///
-    /// For each row, the server flags the columns that repeat the previous row, and may omit the
-    /// flags if none does. The driver then wrongly reuses the last flags. A constant column always
-    /// repeats, so it is added to every query.
+    /// A constant column is added to work around a driver bug. Oracle flags the columns that repeat
+    /// the previous row's value, and may omit the flags if no column repeats. The driver then
+    /// wrongly reuses the previous flags. A constant column always repeats, so the flags are always
+    /// sent.
     pub(crate) fn select(columns: &str, from: &str) -> Self {
         Self::new(format!("SELECT {columns}, 0 FROM {from}"))
     }
@@ -81,8 +82,8 @@ impl Statement {
     }
 }
 
-/// Quotes an identifier exactly as the dictionary stores it. No Oracle name contains a double
-/// quote, so such a name matches nothing.
+/// Quotes an identifier, keeping its case. A name that contains a double quote matches no object,
+/// because Oracle does not allow such names.
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

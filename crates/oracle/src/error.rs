@@ -38,7 +38,8 @@ pub enum Code {
     Topology,
     /// CDC-5002: a privilege is missing.
     Privilege,
-    /// CDC-6001: no dictionary can decode the rows written before a DDL.
+    /// CDC-6001: a table was altered after some of its redo was written, and no available data
+    /// dictionary can decode that redo.
     DictionaryUnavailable,
     /// CDC-6002: an unrecognized DDL on a captured table. The code is reserved; no DDL text stops a
     /// task.
@@ -52,7 +53,8 @@ pub enum Code {
     OrphanReleaseViolation,
     /// CDC-7002: a buffered transaction is orphaned, because its database session no longer exists.
     OrphanTransaction,
-    /// CDC-7003: a commit precedes the last acknowledged commit of its thread.
+    /// CDC-7003: an undelivered commit lies before the point at which reading resumed in its redo
+    /// thread.
     CommitBelowFloor,
     /// CDC-8001: the undo that a snapshot needs has expired.
     SnapshotTooOld,

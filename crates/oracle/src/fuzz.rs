@@ -100,7 +100,8 @@ fn table_version(input: &[u8]) {
     assert_eq!(again, Ok(version));
 }
 
-/// Checks that any readable offset, however it was edited, can be explained and round-trips.
+/// Fuzzes the offset parser. Any offset that parses must have an explanation for operators, and
+/// must be unchanged after it is written and parsed again.
 fn offset(input: &[u8]) {
     let Ok(stored) = serde_json::from_slice::<SourceOffset>(input) else { return };
     let Ok(position) = Position::read(&stored) else { return };

@@ -206,8 +206,10 @@ impl SourceConnector for PostgresConnector {
         Ok(Some(format!("{place} was dropped; publication {publication} was kept")))
     }
 
-    /// Exactly-once is supported: an offset names the last delivered event, even inside a
-    /// transaction, and the slot decodes unconfirmed WAL into the same events again.
+    /// Reports that exactly-once delivery is supported.
+    ///
+    /// An offset identifies the last delivered event, even inside a transaction. After a restart,
+    /// the slot sends the same events again, so the task can skip those that were delivered.
     fn exactly_once(&self, _config: &Config) -> ExactlyOnce {
         ExactlyOnce::Supported
     }

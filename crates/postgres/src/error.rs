@@ -8,8 +8,8 @@ use highwater_database::standard_literal;
 
 use crate::client::byte_reader::DecodeError;
 
-/// Returns the advice to start over with a new snapshot. The advice names `slot`, if given, as the
-/// slot that is replaced.
+/// Returns error advice that tells the operator how to start over with a new snapshot. If `slot` is
+/// given, the advice says that this slot will be replaced.
 pub(crate) fn begin_again(slot: Option<&str>) -> String {
     let slot = slot.map(|slot| format!(" that replaces slot {slot}")).unwrap_or_default();
     start_over_remedy(&format!("start over with a new snapshot{slot}"))
@@ -28,7 +28,7 @@ pub mod code {
     pub const CONFIG: &str = "PG_CONFIG";
     /// The server refuses the user or the password.
     pub const LOGIN: &str = "PG_LOGIN_REFUSED";
-    /// The address leads to a connection pooler.
+    /// The configured address belongs to a connection pooler instead of a PostgreSQL server.
     pub const POOLER: &str = "PG_POOLER";
     /// The server refuses a statement.
     pub const STATEMENT: &str = "PG_STATEMENT_FAILED";
@@ -51,7 +51,7 @@ pub mod code {
     pub const REPLICA_IDENTITY: &str = "PG_REPLICA_IDENTITY";
     /// A publication's column list makes UPDATE and DELETE fail.
     pub const COLUMN_LIST: &str = "PG_COLUMN_LIST";
-    /// The publication leaves operations out.
+    /// The publication does not publish all required operations (INSERT, UPDATE, DELETE, TRUNCATE).
     pub const PUBLISH: &str = "PG_PUBLICATION_OPERATIONS";
     /// The publication has a row filter on a captured table.
     pub const FILTER: &str = "PG_PUBLICATION_FILTER";
@@ -63,7 +63,7 @@ pub mod code {
     pub const SLOT_NOT_DROPPED: &str = "PG_SLOT_NOT_DROPPED";
     /// A table in the include list does not exist.
     pub const TABLE: &str = "PG_TABLE_MISSING";
-    /// Nothing would be captured.
+    /// The configuration captures no tables.
     pub const NO_TABLES: &str = "PG_NO_TABLES";
     /// The stored offset cannot be read.
     pub const OFFSET: &str = "PG_OFFSET_UNREADABLE";
@@ -85,7 +85,7 @@ pub mod code {
     pub const WAL_HELD: &str = "PG_WAL_HELD";
     /// Slots may retain WAL without limit.
     pub const WAL_UNLIMITED: &str = "PG_WAL_UNLIMITED";
-    /// The publication lacks captured tables.
+    /// Some tables that the configuration captures are not in the publication.
     pub const PUBLICATION_DRIFT: &str = "PG_PUBLICATION_DRIFT";
     /// Open transactions block the creation of the slot.
     pub const SLOT_WAITS: &str = "PG_SLOT_WAITS";
@@ -95,30 +95,32 @@ pub mod code {
     pub const TIMELINE: &str = "PG_TIMELINE_FORKED";
     /// The stored position is after the end of the server's WAL.
     pub const AHEAD: &str = "PG_POSITION_AHEAD";
-    /// The slot was moved past the stored position.
+    /// The slot's confirmed position is after the stored offset, so the server can no longer send
+    /// the changes in between.
     pub const BEHIND: &str = "PG_POSITION_BEHIND_SLOT";
     /// A partly delivered transaction was resent with different events, or not resent.
     pub const TRANSACTION: &str = "PG_TRANSACTION_CHANGED";
     /// The replication stream contains a message that this release cannot decode.
     pub const STREAM: &str = "PG_STREAM_UNREADABLE";
-    /// A value has no JSON form.
+    /// A column value cannot be converted to JSON.
     pub const VALUE: &str = "PG_VALUE_UNREADABLE";
     /// A row exceeds the record size limit.
     pub const TOO_LARGE: &str = "PG_RECORD_TOO_LARGE";
-    /// The offset was written by Debezium, but the configuration does not set Debezium's value
-    /// modes.
+    /// The stored offset was written by Debezium, but the configuration does not say which value
+    /// formats Debezium used, such as `decimal.handling.mode`.
     pub const FORMS: &str = "PG_FORMS_UNSTATED";
-    /// Debezium's representation of a key column is unknown.
+    /// A key column has a type that Highwater cannot encode the way Debezium does.
     pub const KEY_FORM: &str = "PG_KEY_FORM";
     /// A table's topic name is invalid or collides with that of another table.
     pub const TOPIC_NAME: &str = "PG_TOPIC_NAME";
-    /// A captured table's contents changed without row events.
+    /// A captured table's contents changed without INSERT, UPDATE or DELETE events, for example
+    /// through `ALTER TABLE`.
     pub const TABLE_CHANGED: &str = "PG_TABLE_CHANGED";
     /// A table that the configuration captures is not published.
     pub const NOT_PUBLISHED: &str = "PG_TABLE_NOT_PUBLISHED";
     /// A table has no key that identifies its rows in every change.
     pub const KEY: &str = "PG_KEY_UNUSABLE";
-    /// The state topic lacks records that the offset covers.
+    /// The topic that stores the table state is missing records that the stored offset refers to.
     pub const STATE: &str = "PG_TABLE_STATE_LOST";
     /// A failover or standby setting puts the slot at risk.
     pub const FAILOVER: &str = "PG_FAILOVER_SETUP";
@@ -126,7 +128,9 @@ pub mod code {
     pub const REWRITTEN: &str = "PG_TABLE_REWRITTEN";
 }
 
-/// Returns the error for stream contents that cannot be decoded (rule R5).
+/// Returns the error for stream contents that cannot be decoded.
+///
+/// See rule R5 in `docs/reference/invariants.md`.
 pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
     ConnectorError::stop(
         code::STREAM,
@@ -171,7 +175,7 @@ pub(crate) mod sqlstate {
     pub(crate) const ADMIN_SHUTDOWN: &str = "57P01";
     /// Another server process crashed, which ends all connections.
     pub(crate) const CRASH_SHUTDOWN: &str = "57P02";
-    /// The server starts, recovers or stops.
+    /// The server is starting, recovering or shutting down, and accepts no connections.
     pub(crate) const CANNOT_CONNECT_NOW: &str = "57P03";
     /// The database was dropped.
     pub(crate) const DATABASE_DROPPED: &str = "57P04";
@@ -202,8 +206,8 @@ pub(crate) struct ServerError {
 }
 
 impl ServerError {
-    /// Returns true if the error comes from a connection pooler, or from a session that a pooler has
-    /// changed.
+    /// Returns true if the error indicates that a connection pooler sits between the connector and
+    /// the server.
     fn is_of_pooler(&self) -> bool {
         // PgBouncer and Neon's proxy, RDS Proxy, and Supavisor.
         const MARKS: [&str; 3] = ["unsupported startup parameter", "rds proxy", "tenant or user"];

@@ -1,5 +1,8 @@
-//! Fuzz targets (rule T5): one function for each parser, run by `testing/fuzz`. Each accepts
-//! arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
+//! Fuzz targets for this crate's parsers, run by `testing/fuzz`.
+//!
+//! Each target accepts arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
+//!
+//! See rule T5 in `docs/reference/invariants.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,7 +80,8 @@ fn take(decoder: &mut Decoder, frame: Frame) {
     }
 }
 
-/// Decodes one message inside a streamed block, outside one, and as a truncated row.
+/// Decodes the input as a pgoutput message in three ways: as part of an in-progress transaction, as
+/// part of a committed one, and as a truncated row.
 fn pgoutput(input: &[u8]) {
     let bytes = Bytes::copy_from_slice(input);
     let _ = Decoder::default().decode(bytes.clone());
@@ -128,7 +132,7 @@ fn config(input: &[u8]) {
     }
 }
 
-/// Matches a name against a list. The input is the list, a line feed and the name.
+/// Matches a table name against an include list. The input is the list, a line feed and the name.
 fn include(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let (list, name) = text.split_once('\n').unwrap_or((text, "public.orders"));
@@ -152,8 +156,8 @@ fn condition(input: &[u8]) {
     let _ = crate::settings::condition::check_quoting(&String::from_utf8_lossy(input));
 }
 
-/// Loads table state. The first input line is an offset, and each further line a value of the state
-/// topic.
+/// Loads the stored table state from the input. The first line is a source offset, and each further
+/// line is the value of a record in the state topic.
 fn table_state(input: &[u8]) {
     let mut lines = input.split(|byte| *byte == b'\n');
     let offset = lines.next().and_then(|line| serde_json::from_slice(line).ok());
@@ -176,7 +180,7 @@ fn visibility(input: &[u8]) {
     let _ = Visibility::parse(&String::from_utf8_lossy(input)).map(|it| it.has_ended(3));
 }
 
-/// Checks that any value text encodes to valid JSON.
+/// Checks that encoding an arbitrary column value always produces valid JSON.
 fn json(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let kinds = [LogicalType::Text, LogicalType::Boolean, LogicalType::Float64];

@@ -5,19 +5,19 @@
 //! position from which a restart continues. A position is confirmed to the server only after it is
 //! stored. If the stored position and the slot disagree, the start fails and reports both.
 //!
-//! The modules, from the source's facts to the running task. Each uses only those above it.
+//! The crate has the following modules. A module may depend only on modules listed before it.
 //!
 //! - `offset`: WAL positions, transaction ids and the stored offset.
 //! - `client`: the replication connection.
 //! - `settings`: the configuration, under Debezium's names, and the table filter.
 //! - `schema`: types, keys, partition bounds and ids.
-//! - `inventory`: the tables and the publication as of one moment.
+//! - `inventory`: the tables and the publication, as read from the catalog at one moment.
 //! - `preflight`: decides whether a start, a publication or an offset edit is safe.
 //! - `tracking`: the stored state of each table, and changes that have no row events.
 //! - `catalog`: queries on an ordinary connection.
-//! - `output`: describes tables and presents rows to `highwater_cdc`, which builds the records.
-//! - `snapshot`: reads tables, before their changes or while changes flow.
-//! - `monitor`: periodic checks while streaming, and the doctor.
+//! - `output`: stores table schemas and passes rows to `highwater_cdc`, which builds the records.
+//! - `snapshot`: reads the existing rows of tables, before or during streaming.
+//! - `monitor`: periodic checks while streaming, and the checks of `highwater doctor`.
 //! - `changes`: receives the WAL stream, decodes [`pgoutput`] and counts events.
 //! - `startup`: opens the slot and starts the snapshot or the stream.
 //! - [`PostgresConnector`]: the interface to the worker.

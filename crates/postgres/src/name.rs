@@ -1,4 +1,4 @@
-//! Table names in their stored, matched and SQL forms.
+//! Table names, and their text forms for records, for include lists and for SQL.
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,9 +34,10 @@ impl TableName {
     }
 }
 
-/// Formats the qualified name that records and table descriptions carry, such as `public.orders`. A
-/// part with a dot or a quote is quoted, as in `"My.Schema"."Order.Items"`, so that the name can be
-/// parsed.
+/// Formats the qualified name that records and stored table schemas carry, such as `public.orders`.
+///
+/// A part that contains a dot or a quote is quoted, as in `"My.Schema"."Order.Items"`, so that the
+/// name can be parsed back.
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&qualified_name(&self.schema, &self.table))
@@ -100,7 +101,7 @@ pub(crate) fn rule_names(name: &TableName, ancestors: &[TableName]) -> Vec<Strin
     [name].into_iter().chain(ancestors).map(TableName::plain).collect()
 }
 
-/// Joins names for a message. Only the first ten are named.
+/// Joins table names into a list for an error or warning. Only the first ten names are shown.
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a TableName>) -> String {
     let mut names = names.into_iter();
     let named = names.by_ref().take(10).map(ToString::to_string).collect::<Vec<_>>().join(", ");

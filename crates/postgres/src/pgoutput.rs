@@ -1,7 +1,9 @@
 //! Decodes the messages of the pgoutput plugin, protocol versions 1 to 4.
 //!
 //! The layouts are in the PostgreSQL manual, "Logical Replication Message Formats". Values remain
-//! slices of the received bytes. An unknown message is an error, and is never skipped (rule R5).
+//! slices of the received bytes. An unknown message is an error, and is never skipped.
+//!
+//! See rule R5 in `docs/reference/invariants.md`.
 
 use bytes::Bytes;
 
@@ -12,7 +14,7 @@ use crate::offset::lsn::Lsn;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the fields have the manual's names and meanings")]
 pub enum Message {
-    /// A transaction begins; `commit_lsn` is where its commit record starts.
+    /// The start of a transaction. `commit_lsn` is the LSN at which its commit record starts.
     Begin { commit_lsn: Lsn, commit_time: PgTime, xid: u32 },
     /// A transaction commits; `end_lsn` is where its commit record ends.
     Commit { commit_lsn: Lsn, end_lsn: Lsn, commit_time: PgTime },
@@ -20,7 +22,8 @@ pub enum Message {
     Origin { commit_lsn: Lsn, name: String },
     /// A table's definition, sent before its first row and after each schema change.
     Relation(Relation),
-    /// A type that is not built in; for a domain the name is its base type's.
+    /// The name of a data type that is not built in. For a domain, the server sends the name of its
+    /// base type.
     Type { oid: u32, schema: String, name: String },
     /// A new row.
     Insert { relation: u32, new: Tuple },
@@ -32,9 +35,9 @@ pub enum Message {
     Truncate { relations: Vec<u32>, cascade: bool, restart_identity: bool },
     /// A message from `pg_logical_emit_message`.
     Logical { transactional: bool, lsn: Lsn, prefix: String, content: Bytes },
-    /// A streamed block of an in-progress transaction begins.
+    /// The start of a block of messages from a transaction that has not committed yet.
     StreamStart { xid: u32, first: bool },
-    /// The streamed block ends.
+    /// The end of a block of messages from a transaction that has not committed yet.
     StreamStop,
     /// A streamed transaction is committed.
     StreamCommit { xid: u32, commit_lsn: Lsn, end_lsn: Lsn, commit_time: PgTime },
@@ -170,16 +173,18 @@ impl OldTuple {
     }
 }
 
-/// Decodes the messages of one session. It tracks streamed blocks, in which row messages carry a
-/// subtransaction ID.
+/// A decoder for the pgoutput messages of one replication session.
+///
+/// It remembers whether it is between Stream Start and Stream Stop, because row messages there have
+/// an extra transaction id field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Decoder {
     in_stream: bool,
 }
 
 impl Decoder {
-    /// Decodes one message. Inside a streamed block, also returns the message's (sub)transaction
-    /// ID.
+    /// Decodes one message. Between Stream Start and Stream Stop, also returns the id of the
+    /// transaction or subtransaction to which the message belongs.
     ///
     /// # Errors
     /// When the message is unknown, is malformed, or has trailing bytes.
@@ -392,7 +397,8 @@ fn logical(cursor: &mut Cursor) -> Result<Message, DecodeError> {
     Ok(Message::Logical { transactional, lsn, prefix, content: cursor.take(len, "message")? })
 }
 
-/// Returns the table OID and the leading values of the first tuple of a truncated row message.
+/// Parses the first bytes of an oversized row message. Returns the table OID and the column values
+/// that those bytes contain.
 pub(crate) fn cut_row(prefix: Bytes) -> Option<(u32, Tuple)> {
     let mut cursor = Cursor::new(prefix);
     if !matches!(cursor.u8("message type"), Ok(b'I' | b'U' | b'D')) {

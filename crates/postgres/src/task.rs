@@ -1,4 +1,5 @@
-//! The task: opens the source, reads its tables, then its changes.
+//! The source task, which connects to PostgreSQL, runs the initial snapshot and then streams
+//! changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,35 +19,39 @@ use crate::output::delivery::Delivery;
 use crate::settings::Settings;
 use crate::startup::{self, Opened};
 
-/// The limit on one poll; the contract is 200 ms.
+/// The maximum duration of one poll. The worker expects a poll to return within 200 ms.
 const POLL: Duration = Duration::from_millis(150);
 
 enum Phase {
-    /// Not started, stopped or failed.
+    /// The task has not started yet, has stopped, or has failed.
     Closed,
-    /// Tables are being read.
+    /// The task is reading the existing rows of the tables in the initial snapshot.
     Snapshot(Box<Opened>),
-    /// Changes are being read.
+    /// The task is streaming changes from the replication slot.
     Streaming(Box<Stream>),
-    /// The only snapshot is complete.
+    /// The snapshot of `snapshot.mode=initial_only` is complete.
     Complete,
 }
 
-/// One running reader of a PostgreSQL database.
+/// The source task that captures the changes of one PostgreSQL database.
 pub(crate) struct PostgresTask {
     settings: Arc<Settings>,
     phase: Phase,
     store: Option<Arc<dyn TaskStore>>,
     watch: Option<Watch>,
-    /// The state topic records from the start of the task, which the first poll returns.
+    /// The records that were built during startup, such as the table state. The first poll returns
+    /// them.
     initial: Vec<SourceItem>,
-    /// The state of the last offset that was stored.
+    /// The connector phase recorded in the last stored offset.
     stored: State,
-    /// Whether a barrier was requested before the stream began.
+    /// Whether the task was asked to catch up with the database (a barrier request) before
+    /// streaming began.
     has_barrier: bool,
-    /// An error that follows the items of the last poll.
+    /// An error to return from the next poll, after the records that preceded it have been
+    /// returned.
     failed: Option<ConnectorError>,
-    /// The number of items of the last poll, which is the estimate for the next.
+    /// The number of items that the last poll returned. Used to preallocate the result of the next
+    /// poll.
     last_poll_len: usize,
 }
 

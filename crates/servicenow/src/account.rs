@@ -1,5 +1,7 @@
-//! Limits failed logins. By default, an instance locks a user after five ("Specify lockout for
-//! failed login attempts" in ServiceNow's documentation).
+//! Limits failed logins, so that the connector does not lock its ServiceNow user.
+//!
+//! By default, ServiceNow locks a user after five failed logins ("Specify lockout for failed login
+//! attempts" in ServiceNow's documentation).
 
 use std::time::Duration;
 
@@ -8,8 +10,10 @@ use tokio::time::Instant;
 
 use crate::answer::Refusal;
 
-/// Clients created within this time after a rejected login fail with the same error instead of
-/// trying again, so that one start cannot lock the account.
+/// The time after a rejected login during which new clients fail without contacting ServiceNow.
+///
+/// One connector start creates several clients. If each of them tried a wrong password, ServiceNow
+/// could lock the account.
 const SAME_START: Duration = Duration::from_secs(2);
 
 /// Time after which a login rejection is forgotten.
@@ -34,11 +38,10 @@ enum State {
 pub(crate) type Trial<'a> = tokio::sync::MutexGuard<'a, ()>;
 
 impl Account {
-    /// Waits until a client may send a request.
+    /// Waits until a client that was created at `created` may send a request.
     ///
-    /// Returns `None` if the credentials have been accepted since the client was `created`.
-    /// Otherwise returns a lock that keeps other requests from trying the credentials at the same
-    /// time.
+    /// Returns `None` if ServiceNow has accepted the credentials since then. Otherwise returns a
+    /// lock guard, so that only one request at a time tries the unverified credentials.
     pub(crate) async fn admit(&self, created: Instant) -> Result<Option<Trial<'_>>, Refusal> {
         if self.is_accepted(created)? {
             return Ok(None);

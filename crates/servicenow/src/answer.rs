@@ -1,4 +1,5 @@
-//! Classifies a response as applied, not applied or of unknown outcome. No I/O.
+//! Classifies a ServiceNow HTTP response by whether the request was applied, was not applied, or
+//! has an unknown outcome. This module does no I/O.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -21,7 +22,8 @@ const EXCERPT: usize = 500;
 /// Upper limit for a `Retry-After` delay.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(86_400);
 
-/// Word prefixes in a 409 message that indicate a transient conflict.
+/// Word prefixes that mark an HTTP 409 error message as a temporary conflict, so that the request
+/// can be retried.
 const TRANSIENT_WORDS: [&str; 8] = [
     " try again",
     " temporar",
@@ -33,7 +35,8 @@ const TRANSIENT_WORDS: [&str; 8] = [
     " overload",
 ];
 
-/// Phrases in the error message of a request that the transaction quota cancelled (KB0866547).
+/// Phrases in the error message of a request that ServiceNow cancelled for exceeding its time
+/// limit, the transaction quota. See ServiceNow's support article KB0866547.
 const CANCELLED: [&str; 2] = ["maximum execution time", "transaction cancelled"];
 
 /// The reason why a request attempt failed.
@@ -53,11 +56,12 @@ pub(crate) enum Fault {
     /// The outcome is unknown: the request may have been applied, or may still be applied later.
     #[error("{0}")]
     Lost(String),
-    /// The outcome is unknown and the response is incomplete, so requesting fewer rows may help.
+    /// The response is incomplete, so it is unknown whether the request was applied. A request for
+    /// fewer rows may succeed.
     #[error("{0}")]
     Overlong(String),
-    /// The outcome is unknown and the time ran out before any row arrived, so a narrower query may
-    /// help.
+    /// The request timed out before any row arrived, and its outcome is unknown. A query over a
+    /// smaller range may succeed.
     #[error("{0}")]
     Cancelled(String),
     /// The request was processed, but its response exceeds `snow.http.max.response.bytes`.
@@ -66,7 +70,7 @@ pub(crate) enum Fault {
     /// The instance rejected the request, and would reject a retry too.
     #[error("{0}")]
     Refused(Refusal),
-    /// An error that would fail every request.
+    /// The request failed with an error that would also occur for every other request.
     #[error("{0}")]
     Fatal(Error),
 }
@@ -115,15 +119,15 @@ impl Answer {
         Ok((rows.collect(), self.count))
     }
 
-    /// Returns the rows of a list response as JSON texts. Leaves out rows whose columns are all
-    /// hidden.
+    /// Returns each row of a list response as JSON text. Rows are left out if ServiceNow access
+    /// rules hide all of their columns.
     pub(crate) fn row_texts(&self) -> Result<Vec<Box<RawValue>>, Fault> {
         let mut texts: Vec<Box<RawValue>> = self.parse()?;
         texts.retain(|text| !row::is_blank(text.get()));
         Ok(texts)
     }
 
-    /// Returns the count in an Aggregate API response.
+    /// Returns the row count from a response of ServiceNow's Aggregate API.
     pub(crate) fn counted(self) -> Result<usize, Fault> {
         let result: Value = self.parse()?;
         result["stats"]["count"].as_str().and_then(|count| count.parse().ok()).ok_or_else(misshapen)
@@ -141,7 +145,8 @@ pub(crate) fn misshapen() -> Fault {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Body<'a> {
-    /// The payload. The Batch API and the token endpoint use other names for it.
+    /// The `result` member of the response body. The Batch API and the OAuth token endpoint return
+    /// their payload under other member names.
     #[serde(borrow, alias = "serviced_requests", alias = "access_token")]
     result: Option<&'a RawValue>,
     error: Value,
@@ -232,8 +237,8 @@ fn date(headers: &HeaderMap, name: &str) -> Option<SystemTime> {
     httpdate::parse_http_date(text(headers, name)?).ok()
 }
 
-/// Returns the `Retry-After` delay. A date is measured against the instance's clock, from the
-/// `Date` header.
+/// Returns the delay that the `Retry-After` header asks for. If the header is a date, the delay is
+/// measured from the response's `Date` header, not from the local clock.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let wait = match text(headers, "retry-after")?.parse() {
         Ok(seconds) => Duration::from_secs(seconds),

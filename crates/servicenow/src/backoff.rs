@@ -16,7 +16,7 @@ pub(crate) struct Retries {
     elapsed: Duration,
     initial: Duration,
     max: Duration,
-    /// Source of jitter: returns the fraction of the maximum delay to wait.
+    /// A function that returns the random fraction of the maximum retry delay to wait.
     pub(crate) jitter: fn() -> f64,
 }
 
@@ -54,8 +54,11 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Returns a random delay, up to the current backoff, to wait after a fault. Waiting for
-    /// `Retry-After` counts toward neither the attempt limit nor the time limit.
+    /// Returns the time to wait before retrying after `fault`: a random delay up to the current
+    /// backoff.
+    ///
+    /// A response that imposes a `Retry-After` wait counts toward neither the attempt limit nor the
+    /// retry time limit.
     pub(crate) fn after(&mut self, fault: &Fault) -> Duration {
         if matches!(fault, Fault::Parked) {
             self.since = None;

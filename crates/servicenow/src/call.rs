@@ -33,15 +33,15 @@ impl Call {
             .with("sysparm_suppress_pagination_header", true)
     }
 
-    /// Builds an Aggregate API request that counts the rows matching a query. Used when a gateway
-    /// removes `X-Total-Count`.
+    /// Builds an Aggregate API request that counts the rows matching a query. It is needed when a
+    /// gateway removes the `X-Total-Count` header from list responses.
     pub(crate) fn count(table: &str, query: &str) -> Self {
         Self::new(Method::GET, &format!("stats/{table}"))
             .with("sysparm_count", true)
             .with("sysparm_query", query)
     }
 
-    /// Builds the cheapest possible request for a table.
+    /// Builds the cheapest possible request for a table, to check that ServiceNow responds.
     pub(crate) fn ping(table: &str) -> Self {
         Self::list(table, "", 1).with("sysparm_fields", "sys_id").with("sysparm_no_count", true)
     }

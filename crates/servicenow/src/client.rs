@@ -1,4 +1,5 @@
-//! The client of an instance, which handles concurrency limits, authentication and timeouts.
+//! The HTTP client for one ServiceNow instance. It handles concurrency limits, authentication and
+//! timeouts.
 
 use std::sync::Arc;
 
@@ -137,8 +138,10 @@ impl Client {
         RequestPermit { _of_instance, _own }
     }
 
-    /// Makes one attempt with a permit that the caller holds. A 401 is retried once if a token may
-    /// have been revoked, or if the credentials worked before.
+    /// Sends a request once, using a concurrency permit that the caller already holds.
+    ///
+    /// A 401 response is retried once if the OAuth token may have been revoked, or if the
+    /// credentials worked before.
     pub(crate) async fn ask_in(&self, _: &RequestPermit, call: &Call) -> Result<Answer, Fault> {
         let has_token = matches!(self.connection.login.scheme, Scheme::OAuth(_));
         let mut refused = None;
@@ -213,8 +216,10 @@ impl Client {
         outcome
     }
 
-    /// Classifies a response, and passes a 429 status or a `Retry-After` header on to the request
-    /// limiter.
+    /// Classifies an HTTP response as a success or a fault.
+    ///
+    /// A 429 status lowers the concurrency limit if adaptive throttling is enabled. A `Retry-After`
+    /// header on a 429 or 503 response pauses all requests to the instance.
     pub(crate) fn judge(
         &self,
         response: Response<Bytes>,
@@ -237,8 +242,11 @@ impl Client {
         }
     }
 
-    /// Returns the value of the authentication header. Requests a new token if the current one has
-    /// expired or equals `refused`; concurrent callers share that request.
+    /// Returns the value of the authentication header.
+    ///
+    /// `refused` is a value that ServiceNow has just rejected. A new OAuth token is requested if
+    /// the current token equals `refused` or has expired. Concurrent callers share one token
+    /// request.
     async fn credential(&self, refused: Option<&str>) -> Result<String, Fault> {
         let oauth = match &self.connection.login.scheme {
             Scheme::Fixed(header) => return Ok(header.clone()),

@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-/// Number of recent `Date` readings that are kept, because responses come from several nodes.
+/// The number of recent `Date` response headers from which ServiceNow's time is estimated. Several
+/// are kept because the nodes of an instance may have different clocks.
 const READINGS: usize = 8;
 
 /// A time in whole seconds since 1970, formatted as `yyyy-MM-dd HH:mm:ss` in UTC.
@@ -51,8 +52,9 @@ impl Clock {
         self.0.push_front((date.duration_since(UNIX_EPOCH).unwrap_or_default(), Instant::now()));
     }
 
-    /// Returns the instance's current time, taken from the recently seen node whose clock is
-    /// furthest behind. Returns `None` before the first reading.
+    /// Estimates the ServiceNow instance's current time from recent `Date` headers. If the
+    /// instance's nodes disagree, the earliest time is used. Returns `None` before the first
+    /// response.
     pub(crate) fn now(&self) -> Option<Second> {
         let slowest = self.0.iter().map(|(date, heard)| *date + heard.elapsed()).min()?;
         slowest.as_secs().try_into().ok().map(Second)

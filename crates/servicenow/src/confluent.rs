@@ -1,5 +1,5 @@
-//! Translates the configuration of a Confluent ServiceNow connector: the self-managed source and
-//! sink, or those of Confluent Cloud. Unknown keys are reported for manual translation.
+//! Translates the configuration of a Confluent ServiceNow source or sink, either self-managed or
+//! from Confluent Cloud. Unknown keys are reported for manual translation.
 
 use std::collections::BTreeMap;
 
@@ -30,11 +30,13 @@ const RENAMED: &[(&str, &str)] = &[
     ("kafka.topic", "snow.table.t1.topic"),
 ];
 
-/// Worker keys that are copied unchanged, together with their subkeys.
+/// The Kafka Connect configuration keys that are copied unchanged, separated by spaces. Keys below
+/// them, such as `transforms.x.type`, are copied too.
 const KEPT: &str = "name tasks topics key.converter value.converter header.converter transforms predicates \
                     errors topic.creation producer.override consumer.override behavior.on.api.errors";
 
-/// Keys that have no equivalent and are dropped, together with their subkeys.
+/// The keys of Confluent's connector that have no equivalent and are dropped, separated by spaces.
+/// Keys that start with one of these names and a dot are dropped too.
 const DROPPED: &str = "confluent kafka reporter tables.num write.timeout.ms \
                        retry.backoff.policy retry.on.status.codes";
 
@@ -43,8 +45,10 @@ const DROPPED: &str = "confluent kafka reporter tables.num write.timeout.ms \
 #[derive(Default)]
 struct Translator(Translation);
 
-/// Translates a configuration. If `last_poll` (UTC) is given, a source starts `margin` seconds
-/// before it.
+/// Translates the configuration of a Confluent ServiceNow connector into Highwater's.
+///
+/// `last_poll` is the UTC time of the old connector's last poll. If it is given, the new source
+/// starts reading `margin` seconds before that time.
 ///
 /// # Errors
 /// Fails if the configuration belongs to another connector, or if `last_poll` is not a valid time.
@@ -86,7 +90,8 @@ impl Translator {
         self.0.set(key, value);
     }
 
-    /// Sets the keys that reproduce the implicit behaviour of Confluent's sink.
+    /// Sets the configuration keys that make Highwater's sink behave as Confluent's sink does by
+    /// default.
     fn begin_sink(&mut self, old: &mut Properties) {
         self.set("connector.class", "servicenow-sink");
         self.set("snow.sink.table", old.remove("servicenow.table").unwrap_or_default());

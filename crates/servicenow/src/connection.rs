@@ -43,7 +43,8 @@ pub(crate) fn instance_url(config: &Config) -> Result<Url, Problem> {
     Ok(instance)
 }
 
-/// Returns the instance's name in offsets and records: its host, and any port and path.
+/// Returns the name that identifies a ServiceNow instance in offsets and records. The name is the
+/// URL's host, followed by its port and path if it has them.
 pub(crate) fn instance_name(url: &Url) -> String {
     [url.authority(), url.path().trim_end_matches('/')].concat()
 }

@@ -118,8 +118,8 @@ impl Counters {
         gauge!(name, self.0.clone()).set(value as f64);
     }
 
-    /// Sets a table's gauges to NaN when this server stops reading the table. The server omits NaN
-    /// series.
+    /// Sets a table's gauges to NaN when this server stops reading the table. The server leaves
+    /// gauges with the value NaN out of its metrics output.
     pub(crate) fn gone(&self) {
         let of_rows = [DEDUP_KEYS, DEDUP_EXCESS, HIDDEN_COLUMNS, HIDDEN_ROWS, SCHEMA_VERSION];
         for name in [LAG, BACKFILL, PAGE_LIMIT].into_iter().chain(of_rows) {

@@ -1,5 +1,7 @@
-//! Compares the records in topics with a table's current rows. Use it after a cut-over from another
-//! connector, or at any time to find backdated rows, which no poller can see.
+//! Compares the records in Kafka topics with the current rows of a ServiceNow table.
+//!
+//! Use it after migrating from another connector. It also finds rows that were written with a past
+//! timestamp, which polling by timestamp cannot detect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +21,8 @@ use crate::source::table::{MOD_COUNT, Table};
 /// A row version: its timestamp, and its `sys_mod_count` if it has one.
 type Version = (Second, Option<u64>);
 
-/// A comparison of a topic's records with the table's rows. It receives the records first, then
-/// reads the table, and keeps the IDs of both in memory.
+/// A comparison of a topic's records with a ServiceNow table's rows. Add the records with
+/// [`Self::take`], then call [`Self::compare`]. All row IDs are kept in memory.
 pub struct Check {
     config: Config,
     table: Table,
@@ -31,16 +33,17 @@ pub struct Check {
 /// The result of a comparison. Rows are identified by their IDs.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
-    /// End of the compared range, in UTC. Rows changed later are excluded, because they may still
-    /// be in transit.
+    /// The latest row timestamp that was compared, in UTC. Rows changed later are excluded, because
+    /// their records may not have reached the topic yet.
     pub until: String,
     /// Number of table rows that were compared.
     pub rows: usize,
-    /// Compared rows that have no record.
+    /// The IDs of table rows that have no record in the topic.
     pub missing: BTreeSet<String>,
-    /// Compared rows whose newest record is older than the row.
+    /// The IDs of table rows that changed after their newest record in the topic.
     pub stale: BTreeSet<String>,
-    /// Rows that exist only as records: deleted or hidden since, or outside the query.
+    /// The IDs of rows that appear in the topic but were not found in the table. Such a row was
+    /// deleted, was hidden by an access rule, or does not match the query.
     pub extra: BTreeSet<String>,
     /// Number of records that duplicate another record.
     pub duplicates: u64,
@@ -49,9 +52,11 @@ pub struct Report {
 }
 
 impl Check {
-    /// Creates a comparison for one table of a source's configuration. `alias` is optional if the
-    /// source has only one table. Rows are compared from `since` (UTC), regardless of the source's
-    /// start time.
+    /// Creates a comparison for the table `alias` of a source connector's configuration. `alias` is
+    /// optional if the source has only one table.
+    ///
+    /// Rows with a timestamp from `since` (UTC) on are compared, regardless of the source's start
+    /// time.
     ///
     /// # Errors
     /// Fails if the configuration is invalid or has no such table.
@@ -67,8 +72,8 @@ impl Check {
         Ok(Self { config, table: table.cursors_only(), delivered: BTreeMap::new(), duplicates: 0 })
     }
 
-    /// Adds a record value in JSON. The row may be wrapped in Connect's `payload` or in an
-    /// envelope.
+    /// Adds the JSON value of one topic record to the comparison. The row may be nested in Kafka
+    /// Connect's `payload` member or in a change event envelope.
     ///
     /// # Errors
     /// Fails if the value is not a row of the table.
@@ -94,8 +99,10 @@ impl Check {
         Ok(())
     }
 
-    /// Reads the table as the source does, and compares all but its last `grace` seconds.
-    /// `progress` receives the number of rows read.
+    /// Reads the table and compares its rows with the records added so far.
+    ///
+    /// Rows changed in the last `grace` seconds are skipped. `progress` receives the number of rows
+    /// read.
     ///
     /// # Errors
     /// Fails with any error that would stop the source.
@@ -154,8 +161,8 @@ impl Report {
     }
 }
 
-/// Returns a row's version. The timestamp may be in milliseconds, as Confluent's connector writes
-/// it.
+/// Returns a row's timestamp and `sys_mod_count`. The timestamp may be a number of milliseconds, as
+/// Confluent's connector writes it.
 fn version(row: &Value, time_column: &str) -> Option<Version> {
     let (time, count) = (plain(&row[time_column]), plain(&row[MOD_COUNT]));
     let second = time

@@ -16,7 +16,8 @@ const MOST_COLUMNS: usize = 20_000;
 /// The part of a table's definition that the user may read.
 #[derive(Debug, Default)]
 pub(crate) struct Definition {
-    /// The `internal_type` of each column; empty if it is hidden.
+    /// Maps each column name to its ServiceNow type (`internal_type`). The type is empty if the
+    /// user may not read it.
     pub(crate) columns: BTreeMap<String, String>,
     /// The reason why `columns` may be incomplete, such as a hidden parent table.
     pub(crate) gap: Option<String>,

@@ -58,7 +58,8 @@ impl From<Problem> for Error {
 }
 
 impl Error {
-    /// Returns the error's code and kind. The kind is `None` if the cause is in the instance.
+    /// Returns the error's code and kind. The kind is `None` for errors that ServiceNow caused; the
+    /// caller then reports a source error or a sink error.
     fn code(&self) -> (&'static str, Option<ErrorKind>) {
         use ErrorKind::{Configuration, Data, Position};
         match self {
@@ -134,8 +135,8 @@ impl Error {
         }
     }
 
-    /// Converts the error into a connector error of a source or sink (`side`). `subject` names the
-    /// table or record.
+    /// Converts the error into a `ConnectorError`. `side` tells whether a source or a sink failed,
+    /// and `subject` names the affected table or record.
     pub(crate) fn about(&self, side: ErrorKind, subject: &str) -> ConnectorError {
         let (code, kind) = self.code();
         let what = format!("{subject}: {self}");
@@ -152,7 +153,8 @@ impl Error {
     }
 }
 
-/// Returns the commands that run `highwater offsets VERB` with these arguments on the stopped connector.
+/// Returns shell commands for an error message. The commands stop the connector, run `highwater
+/// offsets` with `verb` and `arguments`, and resume the connector.
 pub(crate) fn change_offsets(verb: &str, arguments: &str) -> String {
     let change = format!("highwater offsets {verb} {CONNECTOR_NAME} {arguments}");
     format!(

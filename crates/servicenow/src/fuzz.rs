@@ -1,4 +1,5 @@
-//! Fuzz entry points (rule T5): one function per parser, run by `testing/fuzz`.
+//! Fuzz entry points (rule T5 in `docs/reference/invariants.md`): one function per parser, run by
+//! `testing/fuzz`.
 
 use bytes::Bytes;
 use highwater_connector::Position as _;

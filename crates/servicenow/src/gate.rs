@@ -7,10 +7,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Number of successful requests after which a throttled limit grows by one.
+/// The number of successful requests after which the concurrency limit grows by one, if a 429
+/// response has lowered it.
 const RECOVERY: u32 = 50;
 
-/// The request limiter of one instance. All tasks of the server share it, and it outlives them.
+/// The limiter for concurrent requests to one ServiceNow instance. All tasks on this server share
+/// it, and it is kept when they stop.
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     state: Mutex<State>,
@@ -23,8 +25,8 @@ pub(crate) struct Gate {
 #[derive(Debug, Default)]
 struct State {
     in_flight: usize,
-    /// The reduced concurrency limit after a 429 response. `None` if the instance has never
-    /// throttled.
+    /// The reduced concurrency limit after a 429 response. `None` if the limit has never been
+    /// reduced.
     throttled: Option<usize>,
     successes: u32,
     parked_until: Option<Instant>,
@@ -41,7 +43,8 @@ impl Drop for Permit {
 }
 
 impl Gate {
-    /// Waits until fewer than `permits` requests are in flight, or fewer than the throttled limit.
+    /// Waits until a request may be sent, and returns its permit. The concurrency limit is
+    /// `permits`, or lower if the instance has recently answered 429.
     pub(crate) async fn enter(self: &Arc<Self>, permits: usize) -> Permit {
         let _next = self.queue.lock().await;
         while !self.try_enter(permits) {

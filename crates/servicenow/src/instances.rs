@@ -25,9 +25,10 @@ pub struct Instances {
     gates: Shared<String, Arc<Gate>>,
     /// Login states, by the digest of their credentials.
     accounts: Shared<[u8; 32], Arc<Account>>,
-    /// The warnings of running source tasks, by connector and alias, for `highwater doctor`.
+    /// The warnings of running source tasks, which `highwater doctor` reports. The key is the
+    /// connector's name and the table's alias in its configuration.
     pub(crate) warnings: Shared<(String, String), Vec<Finding>>,
-    /// The time until which a write of a stopped task may still be running on the instance, by
+    /// The time until which ServiceNow may still be executing a write from a stopped sink task, by
     /// connector name and topic partition.
     pub(crate) unsettled: Shared<(String, TopicPartition), Instant>,
 }

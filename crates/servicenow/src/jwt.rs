@@ -1,4 +1,4 @@
-//! Signs the assertion of the JWT bearer grant (RFC 7523).
+//! Creates the signed JWT that is exchanged for an OAuth token in the JWT bearer grant (RFC 7523).
 
 use base64::prelude::*;
 use highwater_connector::{Config, Problem};

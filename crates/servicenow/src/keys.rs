@@ -10,8 +10,11 @@ use crate::query::is_name;
 /// One day, in milliseconds.
 pub(crate) const DAY: i64 = 86_400_000;
 
-/// Declares `KEYS` as [`highwater_connector::keys`] does, and a constant for each name that is
-/// followed by `as CONSTANT`.
+/// Declares the list of configuration keys, `KEYS`, with the syntax of
+/// [`highwater_connector::keys`].
+///
+/// An entry can also declare a constant for its key name. For example, an entry that starts with
+/// `"snow.url" as URL` also declares `const URL: &str = "snow.url"`.
 macro_rules! config_keys {
     ($(
         $(#[doc = $doc:literal])+
@@ -53,7 +56,8 @@ config_keys! {
     /// Unencrypted private key in PEM format that signs the JWT of the `jwt_bearer` grant: RSA
     /// with 2048 to 4096 bits (RS256), or P-256 in PKCS #8 (ES256).
     "snow.oauth.jwt.private.key" as JWT_KEY: Password, Some(""), Low;
-    /// Key ID (`kid`) of the instance's JWT verifier map.
+    /// Key ID (`kid`) to put in the JWT. It selects the JWT verifier map with which the instance
+    /// checks the signature.
     "snow.oauth.jwt.key.id" as JWT_KEY_ID: Text, Some(""), Low;
     /// Audience of the JWT. If empty, the client ID is used.
     "snow.oauth.jwt.audience" as JWT_AUDIENCE: Text, Some(""), Low;
@@ -90,24 +94,27 @@ config_keys! {
     "snow.tls.truststore.path" as TRUSTSTORE: Text, Some(""), Low;
     /// Ignored: a PEM truststore has no password.
     "snow.tls.truststore.password": Password, Some(""), Low;
-    /// Only PEM is supported. `JKS` and `PKCS12` are accepted only without a path.
+    /// Format of the truststore file. Only PEM files can be read. `JKS` and `PKCS12` are accepted
+    /// only if `snow.tls.truststore.path` is empty.
     "snow.tls.truststore.type" as TRUSTSTORE_TYPE: Choice(&["PEM", "JKS", "PKCS12"]), Some("PEM"), Low;
     /// PEM file under `worker.allowed_paths` with the client certificates and private key for
     /// mutual TLS.
     "snow.tls.keystore.path" as KEYSTORE: Text, Some(""), Low;
     /// Ignored: the private key must not be encrypted.
     "snow.tls.keystore.password": Password, Some(""), Low;
-    /// Only PEM is supported. `JKS` and `PKCS12` are accepted only without a path.
+    /// Format of the keystore file. Only PEM files can be read. `JKS` and `PKCS12` are accepted
+    /// only if `snow.tls.keystore.path` is empty.
     "snow.tls.keystore.type" as KEYSTORE_TYPE: Choice(&["PEM", "JKS", "PKCS12"]), Some("PEM"), Low;
-    /// Maximum number of attempts per request, including the first, before `errors.retry.timeout`
-    /// applies. A 429 response with `Retry-After` does not count.
+    /// Maximum number of attempts per request, including the first. After that,
+    /// `errors.retry.timeout` determines whether the task keeps retrying. A 429 response with
+    /// `Retry-After` does not count as an attempt.
     "snow.retry.max.attempts" as MAX_ATTEMPTS: between(1, i32::MAX as i64), Some("5"), Low;
-    /// Maximum time to retry a request, counted from the first failure, before
-    /// `errors.retry.timeout` applies.
+    /// Maximum time to retry a request, counted from the first failure. After that,
+    /// `errors.retry.timeout` determines whether the task keeps retrying.
     "snow.retry.max.elapsed.ms" as MAX_ELAPSED: between(0, i64::MAX), Some("300000"), Low;
     /// Maximum backoff after the first failure. The backoff doubles with each further failure.
     "snow.retry.initial.backoff.ms" as INITIAL_BACKOFF: between(0, DAY), Some("500"), Low;
-    /// Upper limit for the backoff.
+    /// Upper limit for the delay between two attempts of a request.
     "snow.retry.max.backoff.ms" as MAX_BACKOFF: between(0, DAY), Some("30000"), Low;
 }
 
@@ -119,7 +126,8 @@ pub(crate) fn count(config: &Config, key: &str) -> usize {
     config.int(key).try_into().unwrap_or_default()
 }
 
-/// Returns the value of `key`, or an error that names `by` as the setting that requires it.
+/// Returns the value of the configuration key `key`. If the key is not set, the error says that the
+/// setting `by` requires it.
 pub(crate) fn needed<'a>(config: &'a Config, key: &str, by: &str) -> Result<&'a str, Problem> {
     let missing = || Problem::new(key, format!("is required with {by}={}", config.text(by)));
     config.given(key).ok_or_else(missing)

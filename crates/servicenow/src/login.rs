@@ -13,7 +13,7 @@ use crate::call::pair;
 use crate::jwt::Signer;
 use crate::keys::{self, ensure};
 
-/// A token is replaced this long before it expires.
+/// The time before an OAuth token expires at which a new token is requested.
 const EARLY: Duration = Duration::from_secs(30);
 
 /// Lifetime of a token in seconds, if the token response states none. A stated lifetime is capped
@@ -27,7 +27,8 @@ pub(crate) struct Login {
     pub(crate) scheme: Scheme,
     /// The header that carries the credential.
     pub(crate) header: HeaderName,
-    /// A hash that is equal for connectors with the same credentials.
+    /// A hash of the credentials. Connectors with the same hash share their record of failed
+    /// logins.
     pub(crate) digest: [u8; 32],
     secrets: Vec<String>,
 }
@@ -77,7 +78,8 @@ impl Login {
         Ok(Self { scheme, header, digest: Sha256::digest(own.join("\0")).into(), secrets })
     }
 
-    /// Masks the configured secrets and `credential` in a message from the instance.
+    /// Removes secrets from an error message that ServiceNow returned. Both the configured secrets
+    /// and the header value `credential` are masked.
     pub(crate) fn redact(&self, text: String, credential: &str) -> String {
         let secrets = self.secrets.iter().map(String::as_str).chain(credential.rsplit(' ').next());
         secrets
@@ -108,7 +110,8 @@ impl OAuth {
         Ok(Self { token_url, client: client.join("&"), grant: grant.join("&"), signer })
     }
 
-    /// Builds a token request. Returns its body, and the refresh token or assertion in that body.
+    /// Builds the form body of an OAuth token request. Also returns the refresh token or JWT
+    /// assertion that the body contains.
     pub(crate) fn form(&self, refresh: Option<&str>) -> Option<(String, String)> {
         let Self { client, grant, signer, .. } = self;
         let (grant, name, secret) = match (refresh, signer) {

@@ -1,15 +1,20 @@
-//! Encoded queries: terms joined by `^` (and), `^OR`, and `^NQ` between whole alternatives.
+//! Parses and builds ServiceNow's encoded queries, such as `active=true^priority=1`.
+//!
+//! `^` means AND, and `^OR` means OR between adjacent terms. `^NQ` means OR between whole queries.
 
-/// The operators that an encoded query may use, from ServiceNow's page "Operators available for
-/// filters and queries", `GlideRecord.addQuery` and the list filter. Entries are prefixes, so `IN`
-/// also covers `INSTANCEOF`.
+/// The operators that an encoded query may use. Each entry is matched as a prefix, so `IN` also
+/// covers `INSTANCEOF`.
+///
+/// The sources are ServiceNow's page "Operators available for filters and queries",
+/// `GlideRecord.addQuery`, and the list filter.
 const OPERATORS: &str = "=,!=,<,>,*,!*,%,BETWEEN,LIKE,NOT LIKE,STARTSWITH,ENDSWITH,IN,NOT IN,ISEMPTY,\
     ISNOTEMPTY,EMPTYSTRING,ANYTHING,SAMEAS,NSAMEAS,GT_FIELD,LT_FIELD,GT_OR_EQUALS_FIELD,\
     LT_OR_EQUALS_FIELD,DYNAMIC,ON,NOTON,RELATIVE,DATEPART,MORETHAN,LESSTHAN,CONTAINS,\
     DOES NOT CONTAIN,DOESNOTCONTAIN,NOTLIKE,NOTIN,NOTEMPTY,ISNULL,ISNOTNULL,EXCLUDING,MATCH_PAT,\
     MATCH_RGX,MATCHES,HAS,DOESNOTHAVE,NOT_IN_HIERARCHY,SINCE";
 
-/// Terms that search the text index instead of a column ("Encoded query strings").
+/// The query terms that search ServiceNow's text index instead of a column. See ServiceNow's page
+/// "Encoded query strings".
 const SEARCHES: [&str; 5] =
     ["123TEXTQUERY321", "123TEXTINDEXGROUP321", "IR_AND_QUERY", "IR_OR_QUERY", "IR_AND_OR_QUERY"];
 
@@ -17,7 +22,8 @@ const SEARCHES: [&str; 5] =
 /// skips them.
 const PSEUDO_COLUMNS: [&str; 3] = ["variables", "questions", "sys_tags"];
 
-/// Placeholder for a doubled caret, which is part of a value, while a query is split into terms.
+/// A placeholder that replaces `^^`, the escaped form of a literal `^`, while a query is split into
+/// terms at each `^`.
 const CARET: &str = "\0";
 
 /// Escapes a value for use in a query term.
@@ -25,8 +31,8 @@ pub(crate) fn escaped(value: &str) -> String {
     value.replace('^', "^^")
 }
 
-/// Returns true if the instance reads the value literally: not as a script or a null, and without
-/// trimming it.
+/// Returns true if ServiceNow would use `value` unchanged in a query. Returns false if ServiceNow
+/// would run it as a script, read it as null, or trim it.
 pub(crate) fn is_literal(value: &str) -> bool {
     let lower = value.to_lowercase();
     let is_special = lower.contains("javascript:") || ["", "null", "nil"].contains(&&*lower);
@@ -42,7 +48,7 @@ pub(crate) fn is_name(name: &str) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     pub(crate) column: String,
-    /// Operator and value.
+    /// The part of the condition after the column name: the operator and the value, such as `>=2`.
     pub(crate) test: String,
 }
 
@@ -63,11 +69,11 @@ impl Term {
         Ok(Self { column: column.to_owned(), test: test.to_owned() })
     }
 
-    /// Builds a query that no row can match, to test whether the instance ignores this term. If the
-    /// query returns rows, the term is ignored.
+    /// Builds a query that no row can match, to test whether ServiceNow silently ignores conditions
+    /// on this term's column. If the query returns rows, the term is ignored.
     ///
-    /// The query uses the term's column and the same kind of operator, because range and search
-    /// operators need a different permission than equality.
+    /// The query uses the same kind of operator as this term. ServiceNow requires a different
+    /// permission for range and search operators than for equality.
     pub(crate) fn contradiction(&self) -> String {
         let Self { column, test } = self;
         let searches =
@@ -87,7 +93,8 @@ impl Term {
     }
 }
 
-/// One of the alternatives that `^NQ` separates in an encoded query.
+/// One of the subqueries that `^NQ` (OR) separates in an encoded query. A row matches the query if
+/// it matches any subquery.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Branch {
     /// Conditions on the queried table itself, each followed by `^`.
@@ -159,7 +166,8 @@ impl BaseQuery {
         Ok(())
     }
 
-    /// Returns the query with `terms` added to each alternative.
+    /// Returns this query restricted by the further conditions `terms`. They are added to each
+    /// subquery that `^NQ` (OR) separates.
     pub(crate) fn and(&self, terms: &str) -> String {
         let narrowed = |Branch { own, joins }: &Branch| format!("{own}{terms}{joins}");
         self.branches.iter().map(narrowed).collect::<Vec<_>>().join("^NQ")

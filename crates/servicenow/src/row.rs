@@ -8,14 +8,15 @@ use serde_json::{Map, Value};
 pub(crate) struct Row(pub(crate) Map<String, Value>);
 
 impl Row {
-    /// Parses a row. Anything but an object has no cells.
+    /// Parses a row from JSON. If the JSON is not an object, returns an empty row.
     pub(crate) fn parse(json: &[u8]) -> Self {
         serde_json::from_slice(json)
             .or_else(|_| serde_json::from_str(&repair(json)))
             .unwrap_or_default()
     }
 
-    /// Returns the stored value of a column, or `None` if the response does not include it.
+    /// Returns a column's stored value, as opposed to its display value. Returns `None` if the row
+    /// does not include the column.
     pub(crate) fn text(&self, column: &str) -> Option<&str> {
         stored(self.0.get(column)?).as_str()
     }

@@ -1,6 +1,7 @@
-//! Snapshots for `highwater snapshot`. A request and its progress are part of the table's offset,
-//! so they survive restarts and need no topic. This module computes the offsets; the command
-//! stores them through the offsets API.
+//! Supports the `highwater snapshot` command, which makes a source read a table's rows again.
+//!
+//! A snapshot request and its progress are stored in the table's offset, so they survive restarts.
+//! This module computes the new offsets, and the command stores them through the offsets API.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use crate::source::ServiceNowSource;
 use crate::source::offset::{self, Offset, Snapshot, SnapshotState};
 use crate::source::table::{PREFIX, Range, Table};
 
-/// Maximum length of a condition in bytes, which keeps an offset under 4 kB (rule P9).
+/// Maximum length in bytes of a snapshot's row filter. The filter is stored in the table's offset,
+/// which must stay under 4 kB (rule P9 in `docs/reference/invariants.md`).
 const LONGEST_CONDITION: usize = 2_000;
 
 /// The per-table configuration keys that are needed to find a table's stored offset. `topic` is
@@ -50,10 +52,11 @@ impl Snapshots {
         properties.contains_key("snow.tables")
     }
 
-    /// Matches a stored configuration with the `{partition, offset}` entries of the offsets API.
+    /// Pairs each table of a source connector's configuration with its stored offset. `entries` are
+    /// the `{partition, offset}` objects that the offsets API returns.
     ///
     /// # Errors
-    /// If a table's keys or its offset are invalid.
+    /// Fails if a table's configuration or offset is invalid.
     pub fn new(properties: &BTreeMap<String, String>, entries: &[Value]) -> Result<Self, Problem> {
         // Other keys may hold references, which only the server can resolve.
         let mut own = properties.clone();
@@ -84,12 +87,11 @@ impl Snapshots {
         Table::all(&config)?.into_iter().map(stored).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns the table aliases that a snapshot request selects, and the offset entries that start
-    /// their snapshots.
+    /// Plans the snapshots for a request. Returns the aliases of the selected tables, and the
+    /// offset entries that the caller must store to start the snapshots.
     ///
     /// # Errors
-    ///
-    /// If the request is invalid, or one of its tables already has a running snapshot.
+    /// Fails if the request is invalid, or if one of its tables already has a running snapshot.
     pub fn request(
         &self,
         id: &str,
@@ -134,8 +136,8 @@ impl Snapshots {
         self.0.iter().filter_map(cancelled).collect()
     }
 
-    /// Returns the status of each table's latest snapshot, in the same JSON form as for database
-    /// sources. A non-empty `names` selects tables or aliases.
+    /// Returns the status of each table's latest snapshot, in the JSON form that database sources
+    /// also use. If `names` is not empty, only tables with those names or aliases are included.
     pub fn report(&self, names: &[String]) -> Value {
         let entry = |stored: &Stored| {
             let Snapshot { request, state, rows, hidden_rows, reason, .. } =

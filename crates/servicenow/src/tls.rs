@@ -14,8 +14,10 @@ use crate::keys::{KEYSTORE, KEYSTORE_TYPE, TRUSTSTORE, TRUSTSTORE_TYPE};
 const CONVERT: &str = "convert a Java keystore with: keytool -importkeystore -srckeystore STORE \
     -destkeystore store.p12 -deststoretype PKCS12 && openssl pkcs12 -in store.p12 -nodes -out store.pem";
 
-/// Rejects a configured keystore or truststore whose type is not PEM. A type without a store is
-/// accepted, because `JKS` is the default in OSO's connectors.
+/// Rejects a keystore or truststore file whose configured type is not PEM.
+///
+/// The type is not checked if no file is configured. Configurations from OSO's ServiceNow connector
+/// often have the default type `JKS` without a file.
 pub(crate) fn check_types(config: &Config) -> Result<(), Problem> {
     for (path, kind) in [(TRUSTSTORE, TRUSTSTORE_TYPE), (KEYSTORE, KEYSTORE_TYPE)] {
         if config.given(path).is_some() && config.text(kind) != "PEM" {

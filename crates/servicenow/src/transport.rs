@@ -10,8 +10,8 @@ use http::{Request, Response};
 
 use crate::{keys, tls};
 
-/// Idle timeout of pooled connections. It is short because a connection that the peer closes just
-/// as it is reused leaves an unknown outcome.
+/// Idle timeout of pooled HTTP connections. It is short so that a request is not sent on a
+/// connection that the server is closing. The outcome of such a request would be unknown.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// The reason why a request received no response.
@@ -36,8 +36,10 @@ pub trait Transport: Send + Sync {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Unanswered>;
 }
 
-/// The HTTP transport. It keeps no cookies, because requests of one session queue up and receive
-/// 202 (KB3047080).
+/// The HTTP transport. It stores no cookies, so that requests do not share a ServiceNow session.
+///
+/// ServiceNow queues the requests of one session and can answer them with status 202 (support
+/// article KB3047080).
 pub(crate) struct Http {
     client: reqwest::Client,
     max_bytes: usize,

@@ -115,8 +115,8 @@ impl DatabasePlugin for SqlServer {
         }
     }
 
-    /// Supports exactly-once only for a single database, because the readers of one task share no
-    /// transaction.
+    /// Reports exactly-once support only if a single database is captured. The readers of several
+    /// databases do not share an output transaction.
     fn exactly_once(config: &Config) -> ExactlyOnce {
         match settings::databases(config).len() {
             ..=1 => ExactlyOnce::Supported,

@@ -27,7 +27,8 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Warns of each table for which a time was delivered as an overflowed number of nanoseconds.
+    /// Raises a warning for each table in which a timestamp overflowed when it was encoded as
+    /// 64-bit nanoseconds, as 9999-12-31 does.
     pub(crate) fn report_wrapped_times(&mut self) {
         for (name, table) in &self.tables {
             if table.has_wrapped.swap(false, Ordering::Relaxed) {

@@ -51,8 +51,8 @@ impl DatabaseSource for SqlServer {
     type TableState = TableState;
     type Header = ();
     type Entry = Entry;
-    /// The end of the log, represented as a time on the server's clock, because no query returns
-    /// the last LSN of the transaction log.
+    /// Represents the end of the transaction log as the server's current local time, because no
+    /// query returns the log's last LSN.
     type LogEnd = i64;
 
     const OPENS_WHEN_COMPLETE: bool = true;
@@ -99,8 +99,8 @@ impl DatabaseSource for SqlServer {
         self.follow_catalog().await.map(drop)
     }
 
-    /// Returns the stored table descriptions that belong to this database, with `version_base`
-    /// subtracted from their versions. Each database has its own range of version numbers.
+    /// Selects the stored schema versions that belong to this database, and subtracts
+    /// `version_base` from their numbers. Each database has its own range of version numbers.
     fn own_descriptions(
         settings: &Settings,
         stored: Vec<TableDescription>,
@@ -112,8 +112,8 @@ impl DatabaseSource for SqlServer {
         own.collect()
     }
 
-    /// Makes a lost-position error retryable if `snapshot.mode` allows starting over. The task must
-    /// restart, because a new generation and its snapshot can begin only at startup.
+    /// If the stored position is no longer available and `snapshot.mode` allows a new snapshot,
+    /// makes `error` retryable. The task then restarts, and takes the snapshot at startup.
     fn amend_error(settings: &Settings, error: ConnectorError) -> ConnectorError {
         if is_lost_position(settings, &error) {
             ConnectorError { retry: Retry::Backoff, remedy: BY_ITSELF.to_owned(), ..error }

@@ -1,5 +1,7 @@
-//! API errors. Each states what happened, what is kept and what to do (rule U3). It is sent as an
-//! HTTP response or as a connection's last record.
+//! API errors, which a client receives as an HTTP response or as the last record of its connection.
+//!
+//! Each error states what happened, which data is still safe and what to do (rule U3 in
+//! `docs/reference/invariants.md`).
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -23,11 +25,12 @@ pub(crate) struct ApiError {
     pub(crate) code: &'static str,
     /// A description of the error and the object that it affects.
     pub(crate) what: String,
-    /// The data that is unaffected.
+    /// A text that tells the client which data is still safe despite the error.
     pub(crate) kept: String,
     /// The recommended action.
     pub(crate) remedy: String,
-    /// The trail's retained range, included when a position is rejected.
+    /// The range of records that the topic still retains. Included when a client's resume position
+    /// is rejected.
     pub(crate) positions: Option<Box<Value>>,
 }
 
@@ -90,7 +93,8 @@ impl ApiError {
         self
     }
 
-    /// Returns the error as JSON with the fields of rule U3.
+    /// Returns the error as a JSON object that states what happened, which data is still safe and
+    /// what to do.
     pub(crate) fn to_json(&self) -> Value {
         let Self { code, what, kept, remedy, positions, .. } = self;
         let mut body = json!({"code": code, "what": what, "kept": kept, "do": remedy});

@@ -11,7 +11,7 @@ pub type WriterOf = Arc<dyn Fn(&str) -> Option<(String, &'static str)> + Send + 
 /// The configuration for [`crate::Streams::start`].
 #[derive(Clone)]
 pub struct StreamsConfig {
-    /// The log's address and connection settings.
+    /// The address and connection settings of the Kafka-protocol broker that stores the topics.
     pub bootstrap: Bootstrap,
     /// The compacted topic that stores stream resources. It is created if missing.
     pub state_topic: String,
@@ -19,14 +19,15 @@ pub struct StreamsConfig {
     pub is_shared: bool,
     /// True if clients connect over TLS. Determines the scheme in links and AsyncAPI documents.
     pub has_tls: bool,
-    /// Looks up a topic's connector for heartbeats. The default finds none.
+    /// A callback that finds the connector that writes a topic, so that heartbeats can report the
+    /// connector's state. The default callback always returns `None`.
     pub writer_of: WriterOf,
     /// Limits and timeouts.
     pub limits: Limits,
 }
 
 impl StreamsConfig {
-    /// Returns the default configuration for the log at `bootstrap`.
+    /// Returns the default configuration for the Kafka-protocol broker at `bootstrap`.
     pub fn new(bootstrap: impl Into<Bootstrap>) -> Self {
         Self {
             bootstrap: bootstrap.into(),
@@ -46,26 +47,32 @@ pub struct Limits {
     pub streams: usize,
     /// Maximum number of connections across all streams.
     pub sessions: usize,
-    /// Time to wait for the log to reach a position that is beyond its end (rule S2).
+    /// Time to wait for the log to catch up when a client resumes at a position beyond the end of
+    /// the log (rule S2 in `docs/reference/invariants.md`).
     pub hold_ahead: Duration,
-    /// The number of records that `begin=now` reads back to rebuild the duplicate-suppression state
-    /// of each lane (an independently ordered sequence of the source's changes).
+    /// The number of earlier records that are scanned when a client connects with `begin=now`. The
+    /// scan lets the server recognize later duplicates of those records.
     pub look_back: u64,
-    /// Maximum time by which a source's clock may be ahead of the log's, for lookups by time (rule
-    /// L6).
+    /// Maximum time by which a source database's clock may be ahead of the broker's clock.
+    ///
+    /// A search for a record by commit time starts this much earlier (rule L6 in
+    /// `docs/reference/invariants.md`).
     pub lookup_slack: Duration,
-    /// Time to wait for a transaction's next record while reading ahead to find its end.
+    /// Maximum time to wait for a transaction's next record while the server searches for the end
+    /// of that transaction.
     pub transaction_wait: Duration,
     /// Maximum interval between pings on an open connection.
     pub ping_every: Duration,
-    /// Time that a record waits for its table description.
+    /// Maximum time to wait for the description of a record's table to appear in the schema topic.
     pub table_wait: Duration,
-    /// Time for which a session retries an unreachable log.
+    /// Maximum time for which a connection retries reading while the broker is unreachable.
     pub log_patience: Duration,
     /// Maximum number of bytes per fetch from the log.
     pub fetch_bytes: u32,
-    /// Time that a record waits to be batched into a message while more records are available (rule
-    /// S4).
+    /// Maximum time that a WebSocket message is delayed so that further records can be added to it.
+    ///
+    /// There is no delay if no further records are available (rule S4 in
+    /// `docs/reference/invariants.md`).
     pub linger: Duration,
     /// Timeout for sending a session's last message and close frame.
     pub close_wait: Duration,

@@ -1,5 +1,7 @@
-//! Fuzz targets (rule T5): one plain function per parser, run by `testing/fuzz`. Each accepts
-//! arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
+//! Fuzz targets: one function per parser, run by `testing/fuzz` (rule T5 in
+//! `docs/reference/invariants.md`).
+//!
+//! Each target accepts arbitrary bytes. A panic, or a large allocation for a small input, is a bug.
 
 use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
@@ -38,7 +40,7 @@ fn token(input: &[u8]) {
     }
 }
 
-/// Fuzzes the decoder of a token's body.
+/// Fuzzes the decoder for the decrypted content of a resume token.
 fn body(input: &[u8]) {
     let Some((place, dedup)) = token::decode(input) else { return };
     let mut body = Vec::new();
@@ -68,7 +70,8 @@ fn resource(input: &[u8]) {
     round_trip(&value);
 }
 
-/// Checks that an accepted resource parses back unchanged from its own JSON.
+/// Checks that a valid stream configuration is unchanged after it is serialized to JSON and parsed
+/// again.
 fn round_trip(value: &Value) {
     let Ok(resource) = Resource::parse(value) else { return };
     let again = Resource::parse(&resource.to_json());
@@ -85,13 +88,13 @@ fn patch(input: &[u8]) {
     round_trip(&target);
 }
 
-/// Fuzzes the parser of state topic records.
+/// Fuzzes the parser of the stream definitions that are stored in the state topic.
 fn stored(input: &[u8]) {
     let _ = store::parse(&read(Some(input), Vec::new()));
 }
 
-/// Fuzzes the trail record decoder. The input is the `hw` and `hw.states` headers, one per line,
-/// followed by the value.
+/// Fuzzes the decoder of change records. The input has the `hw` header on its first line and the
+/// `hw.states` header on its second. The rest is the record's value.
 fn record(input: &[u8]) {
     let parts: Vec<&[u8]> = input.splitn(3, |byte| *byte == b'\n').collect();
     let mut headers = Vec::new();

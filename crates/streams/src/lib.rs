@@ -1,18 +1,23 @@
 //! Data streams: a reliable, database-independent change feed over one topic partition.
 //!
-//! A *stream* is a named resource over a trail. A client opens it as a WebSocket and receives JSON
-//! arrays of records, each with an opaque `pos`. The client stores the `pos` of the last record
-//! whose effect is durable. When it passes that `pos` as `begin`, delivery resumes with the next
-//! record. Invalid requests are rejected before the upgrade with a typed error (rule S2),
-//! re-appended duplicates are suppressed (rules P4 to P6), and every gap is reported (rule S3).
+//! A *stream* is a named resource that reads the change records of a source connector. Its topic
+//! usually contains all of the connector's changes in commit order, and is then called a *trail*.
 //!
-//! `source` fetches a record, and `highwater_cdc::decode` decodes it. `pipeline` decides whether it
-//! is new and wanted, `position` seals its `pos`, and `format` writes its JSON. `fanout` shares the
-//! result among connections, and each `session` sends it to its client. `api` serves the REST
-//! interface, `resource` parses a stream's configuration, and `registry` stores the streams.
+//! A client opens a stream as a WebSocket and receives JSON arrays of records. Each record has an
+//! opaque resume token, `pos`. The client saves the `pos` of the last record that it has durably
+//! processed. When it reconnects with that token as `begin`, delivery resumes with the next record.
 //!
-//! A folder uses only those before it in this order: `source`, `resource`, `format`, `position`,
-//! `pipeline`, `fanout`, `registry`, `session`, `api`.
+//! Invalid requests are rejected before the WebSocket upgrade. Records that the connector wrote
+//! twice are suppressed, and missing records are always reported. See rules S2, S3 and P4 to P6 in
+//! `docs/reference/invariants.md`.
+//!
+//! `source` fetches a record, and `highwater_cdc::decode` decodes it. `pipeline` drops duplicates
+//! and filtered records, `position` creates the `pos`, and `format` writes the JSON. `fanout`
+//! shares the result among connections, and each `session` sends it to its client. `api` serves the
+//! REST interface, `resource` parses a stream's configuration, and `registry` stores the streams.
+//!
+//! Each module may import only from the modules before it in this list: `source`, `resource`,
+//! `format`, `position`, `pipeline`, `fanout`, `registry`, `session`, `api`.
 //!
 //! ```no_run
 //! use highwater_streams::{Streams, StreamsConfig};

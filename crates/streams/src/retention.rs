@@ -1,5 +1,5 @@
-//! Estimates how long a trail retains records, from its settings and write rate, and how much of
-//! that time consumer lag has used.
+//! Estimates how long a stream's topic retains records, from its settings and write rate. Also
+//! measures how close the slowest client is to losing unread records.
 
 use std::collections::HashSet;
 use std::sync::Weak;
@@ -16,7 +16,7 @@ use crate::source::log::{Log, TopicPartition, first_record};
 
 const MEASURE_EVERY: Duration = Duration::from_secs(15);
 
-/// The window for the recent write rate, in seconds.
+/// The length in seconds of the period over which a topic's recent write rate is measured.
 const RECENT: i64 = 3_600;
 
 /// The response of `GET /highwater/v1/streams/NAME/retention`.
@@ -33,8 +33,8 @@ pub struct Retention {
     pub limit_bytes: Option<f64>,
     /// The age of the oldest record in seconds, which is the period over which rates were measured.
     pub measured_seconds: f64,
-    /// The write rate in offsets per second, over all retained records or over the last hour,
-    /// whichever is higher.
+    /// The topic's write rate in offsets per second. It is the higher of two averages: over all
+    /// retained records, and over the last hour.
     pub records_per_second: f64,
     /// The write rate in bytes on disk per second.
     pub bytes_per_second: f64,
@@ -103,8 +103,8 @@ async fn age(log: &dyn Log, source: &TopicPartition, offset: i64) -> Result<f64,
     Ok(record.map_or(0, |record| now.saturating_sub(record.timestamp).max(0)) as f64 / 1_000.0)
 }
 
-/// Returns the lag of the connection that is furthest behind, in seconds and as a fraction of
-/// retention.
+/// Returns the lag of the stream's slowest connection, both in seconds and as a fraction of the
+/// topic's retention limit.
 pub(crate) async fn lag(log: &dyn Log, stream: &Stream) -> Result<[f64; 2], KafkaError> {
     let (sessions, source) = (stream.sessions(), stream.resource.source());
     let behind = sessions.iter().filter(|session| session.lag() > Some(0));

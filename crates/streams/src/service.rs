@@ -17,10 +17,10 @@ pub(crate) struct Service {
     pub(crate) config: StreamsConfig,
     pub(crate) log: Arc<dyn Log>,
     pub(crate) registry: Arc<Registry>,
-    /// Serializes changes to streams. The value is the offset up to which the state topic has been
-    /// read.
+    /// The lock that is held while a stream is created, changed or deleted. Its value is the offset
+    /// up to which the topic with the stream definitions has been read.
     pub(crate) changing: Mutex<i64>,
-    /// Limits the number of concurrent scans of trails.
+    /// Limits how many new connections may scan a topic for their starting point at the same time.
     pub(crate) scans: Semaphore,
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,

@@ -20,13 +20,16 @@ use crate::source::kafka_log::KafkaLog;
 use crate::source::log::Log;
 use crate::source::schema_cache::SchemaCache;
 
-/// Maximum number of connections that scan a trail concurrently. Others wait.
+/// Maximum number of new connections that may scan a topic for their starting point at the same
+/// time. Further connections wait.
 const SCANS: usize = 4;
 
-/// The polling interval for changes made by other servers.
+/// The interval at which this server checks whether other servers have changed the stream
+/// definitions.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 
-/// All data streams of a server. Cheap to clone; clones are the same service.
+/// A handle to the service that runs all data streams of a server. Clones are cheap and refer to
+/// the same service.
 #[derive(Clone)]
 pub struct Streams {
     pub(crate) service: Arc<Service>,
@@ -52,12 +55,12 @@ impl std::fmt::Debug for Streams {
 }
 
 impl Streams {
-    /// Starts the service on the log that `config` specifies, and loads the streams from the state
-    /// topic.
+    /// Starts the service and loads the stream definitions from the topic `config.state_topic`.
     ///
     /// # Errors
-    /// Fails if the state topic cannot be created or read. A stored stream that this release cannot
-    /// read is not an error here: requests for it are rejected, and the other streams work.
+    /// Fails if that topic cannot be created or read. A stream definition that this release cannot
+    /// read does not cause an error here. Requests for that stream are rejected, and the other
+    /// streams work.
     pub async fn start(config: StreamsConfig) -> Result<Self, StreamsError> {
         let log = Arc::new(KafkaLog::new(&config.bootstrap));
         Self::start_over(log, config).await
@@ -84,9 +87,12 @@ impl Streams {
         Ok(Self { service })
     }
 
-    /// Returns the routes under `/services/v2/stream…` and `/highwater/v1/streams…`. The caller
-    /// must check browser origins (rule A3) and authenticate requests. A request carries its user's
-    /// [`highwater_access::Session`] as an extension; a request without one needs no grant.
+    /// Returns the HTTP routes under `/services/v2/stream…` and `/highwater/v1/streams…`.
+    ///
+    /// The caller must authenticate requests and reject cross-origin browser requests (rule A3 in
+    /// `docs/reference/invariants.md`). It must add the user's [`highwater_access::Session`] to
+    /// each request as an extension. A request without that extension is served without checking
+    /// read permissions.
     pub fn router(&self) -> Router {
         rest::router(self.service.clone())
     }

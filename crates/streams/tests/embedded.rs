@@ -1,6 +1,7 @@
-//! Stream connections against the real broker and log: purges, truncation, recreated topics,
-//! restarts and a slow reader. Finer failure cases are tested against an in-memory log in
-//! `src/tests`.
+//! Tests of stream connections against the real broker: deleted records, truncation, recreated
+//! topics, restarts and a slow reader.
+//!
+//! More detailed failure cases are tested against an in-memory log in `src/tests`.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -29,7 +30,7 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TRAIL: &str = "shop";
 
-/// Broker, log and streams of one data directory.
+/// A test server: a broker, its log and the streams service, which share one data directory.
 struct Server {
     dir: TempDir,
     listen: SocketAddr,
@@ -45,7 +46,7 @@ struct Running {
 }
 
 impl Server {
-    /// Starts a server with an empty trail and a stream `orders` over it.
+    /// Starts a server with an empty topic and a stream `orders` that reads it.
     async fn start() -> Self {
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut server = Self { dir: tempfile::tempdir().unwrap(), listen, running: None };
@@ -158,7 +159,7 @@ fn is_whole(answer: &[u8]) -> bool {
     body.len() >= length.and_then(|length| length.parse().ok()).unwrap_or(0)
 }
 
-/// A one-row transaction.
+/// Returns the record of a transaction that has one row.
 fn row(id: u64, padding: &str) -> OutgoingRecord {
     let hw = Hw {
         generation: Generation::from_bits(7),
@@ -193,7 +194,8 @@ struct Client {
 }
 
 impl Client {
-    /// Returns the next record that has a position, or the close code.
+    /// Returns the next record that has a resume token (`pos`), or the close code if the connection
+    /// is closed.
     async fn next(&mut self) -> Result<Value, u16> {
         loop {
             while let Some(record) = self.waiting.pop() {
@@ -309,8 +311,8 @@ async fn a_slow_reader_gets_everything() {
     assert_eq!(client.rows(rest).await.0, Vec::from_iter(2..=ROWS));
 }
 
-/// Builds one part of the key change from `event` to `event + 1000`, as a connector with per-table
-/// topics writes it. The key determines the partition.
+/// Builds one record of a primary key change from key `event` to key `event + 1000`. `part` selects
+/// the delete, the tombstone or the create. The record's key determines its partition.
 fn part(event: u64, part: u32) -> OutgoingRecord {
     let key = |id: u64| Bytes::from(json!({"id": id}).to_string());
     let (old, new) = (event, event + 1_000);

@@ -77,9 +77,10 @@ impl Link {
             || self.hiding.is_some() && !condition.negate && condition.table(record).is_some()
     }
 
-    /// Notes, for a warning, that a negated `Filter` has dropped a record of the table that it was
-    /// meant to keep. Such a filter matches a per-table topic name, so it drops every record of a
-    /// trail (one topic for all tables).
+    /// Remembers, for a warning, that a negated `Filter` dropped a record of the table that it was
+    /// meant to keep.
+    ///
+    /// This happens when the predicate expects one topic per table, but all tables share one topic.
     fn note_dropped_table(&self, record: &Record) {
         if let Some(condition) = self.condition.as_ref().filter(|it| it.negate)
             && self.profile.kind == "Filter"
@@ -150,8 +151,8 @@ struct Condition {
 }
 
 impl Condition {
-    /// Returns the topic name that a record would have with one topic per table, if the predicate
-    /// matches that name. Applies only to records of a trail (one topic for all tables).
+    /// For a record from a topic that all tables share, returns the per-table topic name that the
+    /// predicate would have matched, if any. It is used to warn about such predicates.
     fn table(&self, record: &Record) -> Option<String> {
         if !matches!(self.predicate, Predicate::TopicNameMatches(_)) {
             return None;
@@ -209,7 +210,8 @@ impl Chain {
         Ok(Self { unused: unused.collect(), links })
     }
 
-    /// Declares the keys and values that a sink's converters produce. See [`Self::mismatches`].
+    /// Tells the chain what kind of keys and values the sink's converters produce, such as plain
+    /// strings. [`Self::mismatches`] then reports transforms that cannot handle them.
     pub fn expect_shapes(&mut self, mut key: Shape, mut value: Shape) {
         for Link { profile, mismatch, .. } in &mut self.links {
             *mismatch =
@@ -219,7 +221,8 @@ impl Chain {
         }
     }
 
-    /// Returns the transforms that can never work with the declared shapes.
+    /// Returns a problem for each transform that cannot handle the kind of keys or values that the
+    /// sink's converters produce, as declared with `expect_shapes`.
     pub fn mismatches(&self) -> Vec<Problem> {
         let problem = |link: &Link| Some(Problem::new(&link.type_key(), link.mismatch.clone()?));
         self.links.iter().filter_map(problem).collect()
@@ -234,8 +237,8 @@ impl Chain {
         self.links.iter().filter_map(problem).collect()
     }
 
-    /// Returns one sentence for each transform, field or predicate that cannot have an effect, or has had
-    /// none on the records so far (rule U5).
+    /// Returns a warning for each transform, field or predicate that cannot have an effect, or has
+    /// had none on the records so far (rule U5).
     pub fn warnings(&self) -> Vec<String> {
         let unused = self.unused.iter().map(|name| format!("no transform uses predicate {name}"));
         self.links.iter().flat_map(Link::warnings).chain(unused).collect()
@@ -246,8 +249,8 @@ impl Chain {
         self.links.is_empty()
     }
 
-    /// Returns the name of the first transform that may drop or reroute records. Rule R2 forbids
-    /// such transforms on a trail.
+    /// Returns the name of the first transform that may drop records or change their topic or
+    /// partition. Such transforms are not allowed when all tables share one topic (rule R2).
     pub fn rerouting(&self) -> Option<&str> {
         self.links.iter().find(|link| link.transform.reroutes()).map(|link| link.name.as_str())
     }
@@ -277,7 +280,8 @@ impl Chain {
 /// expression.
 const MAX_CHAIN_ENTRIES: usize = 100;
 
-/// Returns the names listed under `key`, and any problems with the list.
+/// Parses the comma-separated transform or predicate names in the setting `key`. Also returns any
+/// problems, such as a repeated name.
 pub(crate) fn names(config: &BTreeMap<String, String>, key: &str) -> (Vec<String>, Problems) {
     let listed = config.get(key).map(String::as_str).unwrap_or_default();
     let mut names: Vec<String> = Vec::new();

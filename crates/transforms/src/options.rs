@@ -60,7 +60,8 @@ pub(crate) fn some_list(config: &Config, key: &str) -> Result<Vec<String>, Probl
     if items.is_empty() { Err(wrong(key, "must contain at least one entry")) } else { Ok(items) }
 }
 
-/// Rejects an option of an older release unless it is unset or `redundant` with its replacement.
+/// Rejects the obsolete option `key` if it is set, unless `redundant` is true. Pass true if its
+/// value agrees with the option that replaced it, `replacement`.
 pub(crate) fn superseded(
     config: &Config,
     key: &str,

@@ -47,8 +47,9 @@ fn group(found: Option<regex::Match<'_>>) -> String {
     found.map(|found| found.as_str().to_owned()).unwrap_or_default()
 }
 
-/// Parses a replacement string as Java does. A group reference consumes digits as long as they name
-/// an existing group, and a backslash escapes the next character.
+/// Parses a regex replacement string as Java does. A backslash escapes the next character.
+///
+/// After `$`, digits are read for as long as they form the number of an existing group.
 fn parts(replacement: &str, pattern: &Pattern) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     let mut letters = replacement.chars().peekable();

@@ -17,8 +17,8 @@ pub trait Transform: Debug + Send + Sync {
     /// Fails if the record does not have the shape that the transform needs.
     fn apply(&self, record: Record) -> Applied;
 
-    /// Returns true if the transform may drop records or send them to another topic or partition.
-    /// Rule R2 forbids such transforms on a trail.
+    /// Returns true if the transform may drop records or change their topic or partition. Such
+    /// transforms are not allowed when all tables share one topic (rule R2).
     fn reroutes(&self) -> bool {
         false
     }

@@ -21,9 +21,10 @@ pub struct ConnectorSummary {
     pub records: Option<u64>,
     /// The Unix time of the last delivery, in milliseconds.
     pub last_record_ms: Option<i64>,
-    /// The greatest lag of a task at its last delivery, in milliseconds.
+    /// The highest lag among the connector's tasks, in milliseconds. Each task measures its lag
+    /// when it delivers records.
     pub lag_ms: Option<i64>,
-    /// The records that a sink's target has not confirmed.
+    /// The number of records that a sink's target system has not yet confirmed as written.
     pub lag_records: Option<i64>,
     /// Bad records that were skipped since the tasks were created.
     pub skipped: u64,

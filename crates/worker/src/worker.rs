@@ -104,8 +104,11 @@ impl Worker {
         &self.herder.config.configs_topic
     }
 
-    /// Reports why and since when the log is full, or `None` if it is not. Kafka's protocol has only a
-    /// general storage error, so tasks cannot find this out themselves.
+    /// Tells the worker that the log's disk is full, with the error and its start time. `None`
+    /// clears the condition.
+    ///
+    /// Tasks cannot detect a full disk themselves, because Kafka's protocol reports only a general
+    /// storage error.
     pub fn set_log_full(&self, full: Option<(ConnectorError, Timestamp)>) {
         *self.herder.runners.log_full.lock() = full.map(|(cause, since)| Blocked { cause, since });
     }

@@ -95,7 +95,8 @@ enum Case {
 /// Memory limit in bytes for a compiled pattern, and separately for matching it.
 const PATTERN: usize = 1 << 20;
 
-/// Maximum number of rules. Together with [`PATTERN`], it bounds their total memory.
+/// Maximum number of certificate mapping rules. Each rule's memory is limited by [`PATTERN`], so
+/// this bounds the total.
 const RULES: usize = 64;
 
 impl Default for SubjectRules {
@@ -201,7 +202,8 @@ fn until_slash(text: &str) -> Option<(String, &str)> {
     None
 }
 
-/// Rewrites `$1` as `${1}`, so that following letters are not part of the group name, as in Java.
+/// Rewrites group references such as `$1` to `${1}` in a regex replacement. As in Java, `$1abc`
+/// then means group 1 followed by `abc`.
 fn numbered(replacement: &str) -> String {
     let mut out = String::new();
     let mut signs = replacement.chars().peekable();

@@ -66,7 +66,7 @@ impl self::Hash {
         }
     }
 
-    /// Computes `H` of RFC 5802.
+    /// Hashes `bytes`. This is the function `H` in RFC 5802.
     pub(crate) fn digest(self, bytes: &[u8]) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => &digest::SHA256,
@@ -84,7 +84,7 @@ impl self::Hash {
         hmac::sign(&hmac::Key::new(algorithm, key), bytes).as_ref().to_vec()
     }
 
-    /// Computes `Hi` of RFC 5802, which is PBKDF2.
+    /// Derives a key from a password with PBKDF2. This is the function `Hi` in RFC 5802.
     pub(crate) fn stretch(
         self,
         password: &[u8],

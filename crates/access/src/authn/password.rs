@@ -6,7 +6,8 @@ use zeroize::Zeroizing;
 
 /// Minimum length of a new password, in characters.
 const SHORTEST: usize = 8;
-/// Maximum length of a new password, in bytes. A login must fit in a small frame.
+/// Maximum length of a new password, in bytes. It is limited because requests from unauthenticated
+/// clients must be small.
 const LONGEST: usize = 1024;
 
 /// A password that `Debug` hides and that is zeroed on drop.

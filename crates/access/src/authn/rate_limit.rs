@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Number of failures allowed in a burst.
+/// Number of failed logins that an address may make in quick succession before it is rate limited.
 const BURST: u32 = 20;
-/// Interval after which one more failure is allowed.
+/// Interval between the login attempts that a rate-limited address is allowed.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Maximum number of tracked addresses. Above it, the address whose failures expire soonest is
-/// dropped.
+/// Maximum number of client addresses whose failed logins are tracked. At the limit, the address
+/// whose failures expire soonest is dropped.
 const ADDRESSES: usize = 10_000;
 
 /// Rate limiter for failed logins, by client address.

@@ -197,7 +197,7 @@ mod tests {
         Verifier::with_salt(hash, &Password::new(password.as_bytes()), salt, iterations)
     }
 
-    /// RFC 7677, section 3.
+    /// Uses the example SCRAM exchange from RFC 7677, section 3.
     #[test]
     fn exchange_matches_the_rfc_7677_example() {
         let verifier = verifier(Hash::Sha256, "pencil", "W22ZaJ0SNY7soEsUEjb6gQ==");

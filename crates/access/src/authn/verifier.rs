@@ -14,9 +14,11 @@ use super::mechanism::{Hash, Mechanism};
 use super::password::Password;
 use crate::random;
 
-/// Minimum iteration count (RFC 7677, and Kafka's minimum).
+/// Minimum PBKDF2 iteration count of a stored password verifier, as required by RFC 7677 and by
+/// Kafka.
 const FEWEST: u32 = 4_096;
-/// Maximum iteration count. Every PLAIN login computes this many.
+/// Maximum PBKDF2 iteration count of a stored password verifier. It limits the CPU time of a PLAIN
+/// login, in which the server runs the iterations.
 const MOST: u32 = 1_000_000;
 /// Iteration count of new verifiers. It is Apache Kafka's maximum (`ScramMechanism`), so verifiers
 /// can be copied to Kafka.

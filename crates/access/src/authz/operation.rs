@@ -42,7 +42,8 @@ impl Operation {
         (Self::IdempotentWrite, "idempotent-write"),
     ];
 
-    /// Returns Kafka's code for the operation, which is its bit index in KIP-430 responses.
+    /// Returns Kafka's numeric code for the operation. The code is also the operation's bit in the
+    /// `authorized_operations` field of responses (KIP-430).
     pub const fn number(self) -> u32 {
         self as u32
     }

@@ -17,7 +17,7 @@ pub enum Kind {
     Stream,
     /// A table in the records of a topic or stream, as `schema.table`.
     Table,
-    /// A column of such a table, as `schema.table.column`.
+    /// A column of a table in the records of a topic or stream, as `schema.table.column`.
     Column,
 }
 
@@ -66,7 +66,8 @@ pub enum Resource<'a> {
     Column(&'a str),
 }
 
-/// Kafka's internal topics. The server's own start with `INTERNAL_PREFIX` (rule A4).
+/// Names of Kafka's internal topics. Highwater's internal topics are not listed; their names start
+/// with `INTERNAL_PREFIX` (rule A4).
 const INTERNAL: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 const INTERNAL_PREFIX: &str = "highwater.";
 /// The topic that stores connector configurations, including their passwords.

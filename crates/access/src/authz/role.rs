@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::operation::Operation;
 use super::resource::{Kind, Resource};
 
-/// A server-wide role. Each role includes the permissions of the previous one.
+/// A server-wide role. `Operate` includes the permissions of `View`, and `Admin` includes those of
+/// `Operate`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {

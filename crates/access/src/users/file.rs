@@ -342,7 +342,8 @@ mod tests {
         }
     }
 
-    /// Reading part of a file would lose users, and the next change would make that loss permanent.
+    /// Checks that a users file that is too large or not a regular file is rejected. Reading only
+    /// part of it would lose users at the next rewrite.
     #[test]
     fn oversized_or_irregular_file_is_rejected_and_left_unchanged() {
         let dir = tempfile::tempdir().unwrap();
@@ -362,8 +363,8 @@ mod tests {
         assert!(pipe.read().unwrap_err().to_string().contains("not a regular file"));
     }
 
-    /// Guards against counting lines from the start for each user, which takes minutes for the
-    /// largest file.
+    /// Checks that a file with 50,000 users loads. Computing each user's line number from the start
+    /// of the file would take minutes.
     #[test]
     fn a_file_of_50000_users_is_read_whole() {
         let named = |number| User {

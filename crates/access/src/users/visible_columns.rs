@@ -8,8 +8,8 @@ use crate::authz::resource::{Kind, Resource};
 use crate::authz::role::Role;
 use crate::users::user::User;
 
-/// A user's read grants on tables and columns. The default allows nothing. Equal values allow the
-/// same data.
+/// The tables and columns that a user may read, as a list of grants. The default value allows
+/// nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct VisibleColumns(Vec<Grant>);
 
@@ -22,7 +22,8 @@ impl VisibleColumns {
             .then(|| Self(user.grants.iter().filter(counts).cloned().collect()))
     }
 
-    /// Returns true if the whole table is granted. The empty name means every table.
+    /// Returns true if the user may read all columns of `table`. An empty `table` asks whether the
+    /// user may read every table.
     pub fn has_table(&self, table: &str) -> bool {
         self.0.iter().any(|grant| grant.covers(Read, Resource::Table(table)))
     }
@@ -46,13 +47,13 @@ impl VisibleColumns {
         self.digests().last().unwrap_or_default()
     }
 
-    /// Returns true if `digest` is the [digest](Self::digest) of these grants, either now or before
-    /// more grants were appended.
+    /// Returns true if `digest` is the [hash](Self::digest) of the current grant list, or of an
+    /// earlier version to which grants have only been appended.
     pub fn has_grown_from(&self, digest: u64) -> bool {
         self.digests().any(|earlier| earlier == digest)
     }
 
-    /// Returns the digest of each prefix of the grant list, starting with the empty one.
+    /// Returns the hashes of the first 0, 1, 2, … grants, up to the whole list.
     fn digests(&self) -> impl Iterator<Item = u64> {
         std::iter::once(0).chain(self.0.iter().scan(0_u64, |sum, grant| {
             let hash = digest(&SHA256, grant.to_string().as_bytes());

@@ -15,12 +15,13 @@ use crate::wire::sendfile_writer::SendfileWriter;
 
 type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The reply that a handler returns when it starts a request.
+/// The value that a request handler returns: a finished response, or a way to produce the response
+/// later.
 ///
-/// A connection's requests are started in order and answered in order. A request changes the log
-/// when it starts, and any waiting happens afterwards.
+/// A connection's requests are started in order and answered in order. A handler makes its changes
+/// to the log before it returns. Any waiting, for example for an fsync, happens afterwards.
 pub(crate) enum Reply {
-    /// The answer is ready.
+    /// A response that can be sent immediately.
     Ready(Answer),
     /// A future that returns the response once the operation has completed.
     Later(Pending<Answer>),
@@ -76,8 +77,8 @@ impl Call {
         })
     }
 
-    /// Decodes the request from a whole frame, including its header. Rejects an unsupported
-    /// version.
+    /// Decodes a request from a frame that still includes the request header. Rejects an
+    /// unsupported API version.
     pub(crate) fn request<R: Request>(self, mut frame: Bytes) -> Result<R, RequestError> {
         if !R::VERSIONS.contains(&self.version) {
             return Err(RequestError::Version { api: self.api, version: self.version });
@@ -107,8 +108,8 @@ impl Call {
     /// Encodes a response without copying its record batches into memory, and records it in the
     /// metrics.
     ///
-    /// The encoded response has a gap for each set of batches. `slices` lists the log file ranges
-    /// for each gap, in order.
+    /// The encoder leaves a gap for each partition's record batches. `slices` lists, for each gap
+    /// in order, the ranges of log files to send in its place.
     pub(crate) fn answer_around<M: Message + ErrorCounts>(
         self,
         response: &M,

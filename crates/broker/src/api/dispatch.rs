@@ -1,5 +1,5 @@
-//! Routes each request to its handler. A request whose response format is unknown closes the connection, as in
-//! Apache Kafka.
+//! Routes each request to its handler. If the broker does not know the response format of a
+//! request's API and version, it closes the connection, as Apache Kafka does.
 
 use std::sync::Arc;
 
@@ -140,8 +140,8 @@ pub(crate) async fn begin(auth: &Authorizer, mut body: Bytes) -> Result<Reply, R
 
 /// Handles a request whose API version is not supported.
 ///
-/// ApiVersions and the advertised old versions of Produce get an error response. Any other request
-/// returns an error that closes the connection.
+/// ApiVersions and Produce versions 0 to 2 get an error response. For any other request, returns an
+/// error that closes the connection.
 fn unsupported_version(call: Call, frame: Bytes) -> Result<Reply, RequestError> {
     match call.api {
         // A newer client can read the version 0 response (KIP-511).
@@ -153,7 +153,7 @@ fn unsupported_version(call: Call, frame: Bytes) -> Result<Reply, RequestError> 
     }
 }
 
-/// Returns the client id and host that group descriptions show for this client.
+/// Returns the client id and host to report for this client in DescribeGroups responses.
 fn caller(auth: &Authorizer, header: RequestHeader) -> Caller {
     let client_id = header.client_id.unwrap_or_default();
     Caller { client_id, client_host: format!("/{}", auth.session.peer.ip()) }
@@ -207,7 +207,8 @@ impl IncomingRequest<'_> {
         }
     }
 
-    /// Starts a handler whose response may be delayed. The operation has started when this returns.
+    /// Starts a handler without waiting for its response, so that the connection's next request can
+    /// start. The response is sent when the handler's future completes.
     fn later<R, F>(self, handler: impl FnOnce(R) -> F) -> Result<Reply, RequestError>
     where
         R: AccessFilter,

@@ -4,12 +4,14 @@ use highwater_protocol::ErrorCode;
 
 /// A response that contains error codes.
 pub(crate) trait ErrorCounts {
-    /// Calls `see` with each code, including `NONE`.
+    /// Calls `see` with each error code in the response, including `NONE`.
     fn each_error(&self, see: &mut dyn FnMut(ErrorCode));
 }
 
-/// Implements `ErrorCounts` for response types. Each row names a response and the field paths to
-/// its error codes. Every field before the last in a path is an array.
+/// Implements `ErrorCounts` for response types. Each input row names a response type and the paths
+/// to its error codes.
+///
+/// In a path such as `topics.partitions.error_code`, every field except the last is an array.
 macro_rules! error_counts {
     ($($response:ident: $($($field:ident).+),+;)*) => { $(
         impl ErrorCounts for highwater_protocol::$response {

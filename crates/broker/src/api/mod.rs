@@ -1,7 +1,7 @@
 //! The request handlers, one file per Kafka API, and the routing of requests to them.
 //!
-//! This module may depend on `auth` and `wire`. Handlers may use `call`, `delayed` and
-//! `error_counts`, but not `dispatch`.
+//! Dependency rule: this module may import the modules `auth` and `wire`. A handler may import
+//! `call`, `delayed` and `error_counts`, but not `dispatch`.
 
 pub(super) mod call;
 mod cluster;

@@ -42,7 +42,8 @@ impl Authorizer {
         self.may(operation, Resource::TransactionalId(transactional_id))
     }
 
-    /// Returns true if the session has Create on the cluster or on this topic.
+    /// Returns true if the session may create `topic`. That requires the Create permission on the
+    /// topic or on the cluster.
     pub(crate) fn may_create(&self, topic: &str) -> bool {
         // The cluster-level permission does not cover the server's internal topics.
         let any =
@@ -67,7 +68,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the authorized operations on a topic, one bit per operation (KIP-430).
+    /// Returns the operations that the session may perform on a topic, as a bit field with one bit
+    /// per operation (KIP-430).
     pub(crate) fn topic_operations(&self, topic: &str) -> i32 {
         use Operation::{
             Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,

@@ -16,8 +16,8 @@ pub(crate) trait AccessFilter: Request {
 
 /// The result of authorizing a request.
 pub(crate) enum Authorization<R: Request> {
-    /// The authorized part of the request, to be handled, and the errors to add to its response for
-    /// the unauthorized parts.
+    /// The request may proceed. The first field is the request without its unauthorized parts. The
+    /// second field adds the errors for those parts to the response.
     Go(R, DeniedParts<R::Response>),
     /// The whole request is denied; send this response.
     No(R::Response),
@@ -50,8 +50,8 @@ where
 
     /// Allows a request whose unauthorized parts have already been removed.
     ///
-    /// `answers` holds the error entries for the removed parts. They are later appended to a list
-    /// in the response; the function `all` returns that list.
+    /// `answers` contains the error entries for the removed parts. After the handler has run, they
+    /// are appended to the list that `all` selects in the response.
     pub(crate) fn beside<T: Send + 'static>(
         request: R,
         answers: impl IntoIterator<Item = T>,

@@ -95,7 +95,8 @@ impl AccessFilter for OffsetCommitRequest {
     }
 }
 
-/// Answers every partition of an OffsetCommit topic with one error.
+/// Builds a topic's entry in an OffsetCommit response, with `error_code` for every requested
+/// partition.
 pub(crate) fn not_committed(
     topic: OffsetCommitRequestTopic,
     error_code: ErrorCode,
@@ -111,7 +112,7 @@ impl AccessFilter for OffsetFetchRequest {
     }
 }
 
-/// Authorizes the single-group format, used up to version 7.
+/// Authorizes an OffsetFetch request of version 7 or earlier, which queries a single group.
 fn of_one_group(
     mut asked: OffsetFetchRequest,
     auth: &Authorizer,
@@ -178,7 +179,8 @@ fn without_refused(
 /// Removes the topics that the session may not describe from an OffsetFetch response, then appends
 /// the error entries in `refused`.
 ///
-/// The removal matters when the client requested all topics.
+/// The response can contain such topics if the client asked for all of a group's offsets instead of
+/// naming topics.
 fn show(
     topics: &mut Vec<OffsetFetchResponseTopic>,
     refused: Option<Vec<OffsetFetchResponseTopic>>,
@@ -188,7 +190,8 @@ fn show(
     topics.extend(refused.into_iter().flatten());
 }
 
-/// Answers every partition of an OffsetFetch topic with one error.
+/// Builds a topic's entry in an OffsetFetch response, with `error_code` for every requested
+/// partition.
 pub(crate) fn not_fetched(
     topic: OffsetFetchRequestTopic,
     error_code: ErrorCode,
@@ -226,8 +229,8 @@ impl AccessFilter for DescribeGroupsRequest {
 }
 
 impl AccessFilter for ListGroupsRequest {
-    /// Lists all groups for a session with Describe on the cluster, and otherwise only the groups
-    /// that it may describe.
+    /// Restricts the response to the groups that the session may describe. A session with the
+    /// Describe permission on the cluster sees all groups.
     fn authorize(self, auth: &Authorizer) -> Authorization<Self> {
         if auth.may(Operation::Describe, Resource::Cluster) {
             return Authorization::all(self);

@@ -1,5 +1,6 @@
-//! Client sessions, and the filter that removes the unauthorized parts of a request. This module
-//! does not depend on `api`, `network` or `wire`.
+//! Client sessions, and the filter that removes the unauthorized parts of a request.
+//!
+//! Dependency rule: this module must not import `api`, `network` or `wire`.
 
 pub(super) mod authorizer;
 pub(super) mod filter;

@@ -20,7 +20,8 @@ pub(crate) struct Session {
 pub(crate) enum Origin {
     /// Authentication is disabled.
     Unlocked,
-    /// A TLS client certificate. A SASL login may still follow.
+    /// The client presented a TLS certificate. It may still switch to another user with a SASL
+    /// login.
     Certificate,
     /// A SASL login.
     Login,

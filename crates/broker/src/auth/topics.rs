@@ -31,7 +31,8 @@ impl AccessFilter for ApiVersionsRequest {
 impl AccessFilter for MetadataRequest {
     /// Hides the topics that the session may not describe, without revealing whether they exist.
     ///
-    /// A listing of all topics omits them. A request that names such a topic gets an error for it.
+    /// A request for all topics omits the hidden topics. A request that names a hidden topic gets
+    /// an error for it.
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let named = self.topics.iter().flatten().filter_map(|topic| topic.name.as_deref());
         let creates =
@@ -125,8 +126,8 @@ impl AccessFilter for CreateTopicsRequest {
     }
 }
 
-/// Hides a new topic's settings from a session that may create it but lacks DescribeConfigs
-/// (KIP-525).
+/// Removes a new topic's settings from the CreateTopics response if the session lacks the
+/// DescribeConfigs permission on the topic (KIP-525).
 fn hide_settings(auth: &Authorizer, topic: &mut CreatableTopicResult) {
     if topic.error_code.is_ok() && !auth.may_topic(Operation::DescribeConfigs, &topic.name) {
         topic.topic_config_error_code = TOPIC;
@@ -260,7 +261,8 @@ impl AccessFilter for IncrementalAlterConfigsRequest {
     }
 }
 
-/// Checks `operation` on the topic for a topic resource, and on the cluster for any other resource.
+/// Returns true if the session may perform `operation` on a resource of a configuration request. A
+/// topic needs the permission on that topic. Any other resource needs it on the cluster.
 fn may_configure(auth: &Authorizer, operation: Operation, kind: i8, name: &str) -> bool {
     match kind {
         TOPIC_RESOURCE => auth.may_topic(operation, name),
@@ -268,8 +270,8 @@ fn may_configure(auth: &Authorizer, operation: Operation, kind: i8, name: &str) 
     }
 }
 
-/// Returns true if the session may change these settings. `highwater.owner`, which names the
-/// topic's only writer, needs an additional permission.
+/// Returns false if `names` includes `highwater.owner` and the session may not change the topic's
+/// owner. That setting needs its own permission, because only the owner may write to the topic.
 fn may_set<'a>(auth: &Authorizer, topic: &str, mut names: impl Iterator<Item = &'a str>) -> bool {
     names.all(|name| name != "highwater.owner") || auth.may_own(topic)
 }

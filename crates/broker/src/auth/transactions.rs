@@ -107,11 +107,11 @@ fn not_committed(
 }
 
 impl AccessFilter for DescribeProducersRequest {
-    /// Requires the Read permission on each topic, as Kafka does.
+    /// Requires the Read permission on each topic, as Kafka does. An internal topic needs only the
+    /// Describe permission.
     ///
-    /// Internal topics need only Describe, because some of them can never be read and
-    /// `kafka-transactions find-hanging` queries every topic. This is safe because the response
-    /// contains no records.
+    /// The exception lets `kafka-transactions find-hanging` query every topic, including internal
+    /// topics that no user may read. It is safe because the response contains no records.
     fn authorize(mut self, auth: &Authorizer) -> Authorization<Self> {
         let may = |name: &str| {
             let own = highwater_access::is_internal(name);

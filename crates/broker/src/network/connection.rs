@@ -27,7 +27,7 @@ use crate::wire::min_rate::{MinRate, TooSlow};
 use crate::wire::sendfile_writer::SendfileWriter;
 use crate::wire::stream::{Channel, Sink, Source};
 
-/// The number of bytes read from a log slice at a time when sending over TLS.
+/// The number of bytes read from a log file at a time when records are sent over TLS.
 const PIECE: u64 = 64 << 10;
 
 /// Timeout for shutting down the write half of a connection.
@@ -155,8 +155,11 @@ fn certified(node: &Node, subject: &str, peer: SocketAddr) -> Result<Session, Co
     Ok(Session::new(Principal::user(&user), peer, Origin::Certificate))
 }
 
-/// Runs the initial SASL login. Only login and ApiVersions requests are accepted, one at a time and
-/// with a small size limit. Returns None if the client disconnects or the broker stops.
+/// Runs a connection's first SASL login. Returns `None` if the client disconnects or the broker
+/// stops.
+///
+/// Until the login succeeds, only SASL and ApiVersions requests are accepted. They are handled one
+/// at a time and have a small size limit.
 async fn log_in(
     mut entrance: Authenticator,
     node: &Arc<Node>,
@@ -269,7 +272,8 @@ impl Requests {
         }
     }
 
-    /// Starts a request, or runs one step of a reauthentication.
+    /// Passes a request to its handler, or to the SASL authenticator if it is part of a
+    /// reauthentication. Also returns the login error if the reauthentication failed.
     async fn begin(
         &mut self,
         frame: Bytes,
@@ -302,8 +306,10 @@ impl Requests {
     }
 }
 
-/// Reserves pool memory for a queued response. A client that does not read its responses eventually
-/// times out here.
+/// Reserves space in the shared memory pool for a response that waits to be sent.
+///
+/// Fails if no space becomes free within the stall timeout. That can happen when clients do not
+/// read their responses.
 async fn cover(node: &Node, reply: &mut Reply) -> Result<(), ConnectionError> {
     let Reply::Ready(answer) = reply else { return Ok(()) };
     let (stall, held) = (node.config.limits.stall, answer.held());
@@ -369,14 +375,15 @@ async fn write_plain(
 
 /// Sends as much of a response as the socket accepts, and returns the unsent part.
 ///
-/// Sending log slices may wait for the disk, so one blocking task sends all of them.
+/// The work runs on a blocking thread, because sending records from log files may wait for the
+/// disk.
 async fn send_slices(mut answer: Answer, writer: &SendfileWriter) -> std::io::Result<Answer> {
     let writer = writer.clone();
     blocking(move || writer.send(&mut answer).map(|()| answer)).await
 }
 
-/// Writes a response over TLS. Log slices are read into memory in pieces, because they must be
-/// encrypted.
+/// Writes a response over TLS. Records cannot be sent with `sendfile`, because they must be
+/// encrypted, so they are read from the log files in pieces.
 async fn write_encrypted<S: AsyncWrite + Unpin>(
     answer: Answer,
     stream: &mut S,

@@ -11,7 +11,7 @@ use super::connection::{self, ConnectionError};
 use crate::counters::{self, OpenConnection};
 use crate::node::Node;
 
-/// Accepts until the broker stops, then waits for the connections to end.
+/// Accepts connections until the broker stops, then waits for the open connections to end.
 pub(crate) async fn run(node: Arc<Node>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     let limits = &node.config.limits;

@@ -130,8 +130,10 @@ impl Authenticator {
         }
     }
 
-    /// Returns the mechanisms offered to this client. PLAIN exposes the password, so without TLS it
-    /// is offered only on loopback unless `plain_in_clear` is set.
+    /// Returns the SASL mechanisms that this client may use.
+    ///
+    /// PLAIN sends the password unencrypted. It is therefore offered only over TLS, to loopback
+    /// clients, or if `plain_in_clear` is set.
     fn offered(&self) -> Vec<Mechanism> {
         let sasl = &self.auth.node.config.sasl;
         let safe = self.is_tls || sasl.plain_in_clear || self.auth.session.peer.ip().is_loopback();

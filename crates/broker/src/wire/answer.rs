@@ -1,4 +1,4 @@
-//! An encoded response, made of bytes in memory and slices of log files.
+//! An encoded response, which consists of bytes in memory and byte ranges of log files.
 
 use std::collections::VecDeque;
 
@@ -42,7 +42,8 @@ impl Answer {
         Self { parts, share: Share::default() }
     }
 
-    /// Returns the number of bytes held in memory.
+    /// Returns the number of the response's bytes that are in memory, excluding records that are
+    /// sent from log files.
     pub(crate) fn held(&self) -> usize {
         let held = |part: &Part| match part {
             Part::Bytes(bytes) => bytes.len(),
@@ -51,7 +52,7 @@ impl Answer {
         self.parts.iter().map(held).sum()
     }
 
-    /// Returns the number of unsent bytes, including log slices.
+    /// Returns the number of unsent bytes, including records that are sent from log files.
     pub(crate) fn len(&self) -> usize {
         let len = |part: &Part| match part {
             Part::Bytes(bytes) => bytes.len(),
@@ -65,7 +66,8 @@ impl Answer {
         self.parts.is_empty()
     }
 
-    /// Returns true if the response contains log slices, so that sending it may block on disk I/O.
+    /// Returns true if the response includes records that are sent from log files. Sending those
+    /// records may block on disk I/O.
     pub(crate) fn has_slices(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Slice(_)))
     }

@@ -13,12 +13,14 @@ use super::min_rate::{MinRate, TooSlow};
 const LENGTH: usize = 4;
 /// Minimum request size in bytes: API key, API version and correlation id.
 const SHORTEST: usize = 8;
-/// Size in bytes of a request's first read. An idle connection holds no more buffer than this.
+/// The size in bytes of the first read of each request. An idle connection uses no more buffer
+/// space than this.
 const FIRST: usize = 512;
-/// Maximum growth step in bytes of a small buffer. A larger buffer grows by its own size.
+/// The largest step, in bytes, by which a read buffer grows while it is smaller than this size. A
+/// larger buffer doubles instead.
 const CHUNK: usize = 16 << 10;
-/// Upper limit in bytes on the buffer space that is allocated in advance, based on the previous
-/// frame's length.
+/// Upper limit in bytes on the buffer space that is allocated for a frame before its bytes arrive.
+/// The amount allocated depends on the length of the previous frame.
 const MAX_PREALLOCATION: usize = 1 << 20;
 
 /// A received request and its reservation in the shared memory pool.
@@ -181,9 +183,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Treats `UnexpectedEof` as a normal end of stream. Java clients close without a TLS
-/// `close_notify`, which rustls reports as an error. This is safe because the length prefix reveals
-/// a truncated frame.
+/// Converts an `UnexpectedEof` read error into a normal end of stream.
+///
+/// Java clients disconnect without sending the TLS `close_notify` alert, and rustls reports that as
+/// `UnexpectedEof`. Ignoring the error is safe, because a truncated frame is detected by its length
+/// prefix.
 fn ended(read: std::io::Result<usize>) -> std::io::Result<usize> {
     match read {
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(0),
@@ -193,8 +197,8 @@ fn ended(read: std::io::Result<usize>) -> std::io::Result<usize> {
 
 /// Returns the number of bytes by which the read buffer may grow after `came` bytes were received.
 ///
-/// Beyond the first `FIRST` bytes, the growth is at most eight times the bytes received. Large
-/// buffers double, which keeps the cost of copying linear.
+/// A small buffer grows by eight times `came`, but by at least `FIRST` and at most `CHUNK` bytes. A
+/// large buffer doubles, which keeps the cost of copying linear.
 fn growth(came: usize) -> usize {
     came.max(came.saturating_mul(8).clamp(FIRST, CHUNK))
 }
@@ -329,7 +333,7 @@ mod tests {
         assert_eq!(frames.buffer.capacity(), 0);
     }
 
-    /// Sending an occasional byte does not keep a request alive.
+    /// A client cannot avoid the timeout by sending its request one byte at a time.
     #[tokio::test(start_paused = true)]
     async fn request_below_the_minimum_rate_times_out() {
         let (mut near, mut frames) = reader(1 << 30);

@@ -1,4 +1,4 @@
-//! Memory that large requests and responses of all connections share.
+//! A memory budget for large requests and responses, shared by all connections.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ impl MemoryPool {
         Self(Arc::new(Semaphore::new((bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS))))
     }
 
-    /// Grows `share` to cover `bytes`, waiting until enough memory is free.
+    /// Increases the reservation `share` to a total of `bytes`, waiting until the pool has enough
+    /// free memory.
     pub(crate) async fn cover(&self, share: &mut Share, bytes: usize) {
         let missing = (bytes / UNIT).saturating_sub(share.units());
         if missing == 0 {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The rate limits for a peer, and the deadline of its current transfer.
+/// The stall timeout and minimum transfer rate that a client must meet, and the deadline for its
+/// current request or response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MinRate {
     /// Maximum time without any progress.
@@ -27,8 +28,8 @@ impl MinRate {
         Self { stall, bytes_per_second, deadline: None }
     }
 
-    /// Starts a transfer. Its deadline is one stall timeout from now, plus the time that
-    /// [`allow`](Self::allow) adds.
+    /// Returns a copy of the limits for a new transfer, with a deadline of one stall timeout from
+    /// now. [`allow`](Self::allow) extends that deadline according to the transfer's size.
     pub(crate) fn begin(self) -> Self {
         Self { deadline: Instant::now().checked_add(self.stall), ..self }
     }

@@ -1,5 +1,6 @@
-//! Reads request frames and writes responses, within memory and rate limits. This module does not
-//! depend on `api`, `auth` or `network`.
+//! Reads request frames and writes responses, within memory and rate limits.
+//!
+//! Dependency rule: this module must not import `api`, `auth` or `network`.
 
 pub(super) mod answer;
 pub(super) mod frame;

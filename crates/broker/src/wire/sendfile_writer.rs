@@ -1,5 +1,5 @@
-//! The write half of a plaintext connection. Bytes in memory are written normally, and log slices
-//! are sent with `sendfile`.
+//! The write half of a plaintext connection. Bytes in memory are written normally, and records in
+//! log files are sent with `sendfile`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,8 +28,11 @@ impl SendfileWriter {
         Self(Arc::new(half))
     }
 
-    /// Sends as much of the response as the socket accepts now, and removes it from `answer`.
-    /// Blocks on disk I/O if the response has slices, but never on the socket.
+    /// Sends as much of `answer` as the socket accepts now, and removes the sent bytes from
+    /// `answer`.
+    ///
+    /// Never waits for the socket. Blocks on disk I/O if the response includes records from log
+    /// files.
     ///
     /// # Errors
     /// Fails on a file or socket error.

@@ -1,4 +1,4 @@
-//! The two halves of a connection, with TLS and without.
+//! The read and write halves of a plaintext or TLS connection.
 
 use std::io;
 use std::pin::Pin;

@@ -1,7 +1,7 @@
-//! Recognizes tables that are copies of a table with hidden columns (rule R10).
+//! Recognizes tables that are copies of a table with excluded or masked columns (rule R10).
 //!
-//! A migration often creates a copy, fills it and then gives it the original's name. No log proves
-//! that a table is such a copy, so its name and columns are the only evidence.
+//! A migration often creates a copy, fills it and then gives it the original's name. The database's
+//! log does not show that a table is such a copy, so its name and columns are the only evidence.
 
 use highwater_connector::{HiddenColumn, TableDescription, TableIdentity, name_parts};
 
@@ -30,7 +30,8 @@ pub(super) fn originals(name: &str) -> Vec<String> {
     stems.map(|stem| format!("{schema}.{}", stem.trim_matches('_'))).collect()
 }
 
-/// Returns true if a rule hides `column` under the name of a table that `table` is named after.
+/// Returns true if `table` is named like a copy of another table, such as `orders_new` for
+/// `orders`, and a rule hides `column` in that other table.
 pub(super) fn is_named_after_match(table: &SourceTable<'_>, column: &HiddenColumn) -> bool {
     let originals = table.names.first().map(|name| originals(name)).unwrap_or_default();
     let mut tables = column.matched.iter().map(|name| &name.table);
@@ -48,8 +49,11 @@ fn extends_name(copy: &str, original: &str) -> bool {
 }
 
 impl ColumnRules {
-    /// Returns a warning for each delivered column of `table` that is hidden in a similar table. A
-    /// table is similar if `table` extends its name and has all of its columns.
+    /// Warns about columns that `table` delivers although they are excluded or masked in a table
+    /// that it seems to be a copy of.
+    ///
+    /// For example, `orders_v2` seems to be a copy of `orders` if it has all the columns of
+    /// `orders`.
     pub(super) fn lookalike_warnings(
         &self,
         history: &SchemaHistory,
@@ -83,9 +87,10 @@ impl ColumnRules {
     }
 }
 
-/// A hidden column whose values were delivered before its table was renamed.
+/// A column that is excluded or masked now, but whose values reached consumers before its table was
+/// renamed.
 pub(super) struct Exposed {
-    /// The qualified name under which the values were delivered, as rules match it.
+    /// The column's qualified name before the table was renamed, such as `shop.orders_v2.card`.
     pub(super) name: String,
     /// The column's present name.
     column: String,
@@ -102,8 +107,10 @@ impl Exposed {
     }
 }
 
-/// Returns the columns in `hidden` that became hidden through a rename of their table, now or in an
-/// earlier version. `own` is the table's description in force.
+/// Returns the columns in `hidden` whose values reached consumers until a rename of their table
+/// made an exclusion or mask match them.
+///
+/// `own` is the table's current stored description.
 pub(super) fn exposed(
     history: &SchemaHistory,
     table: &SourceTable<'_>,

@@ -1,7 +1,8 @@
-//! Keeps hidden columns hidden through renames and table swaps (rule R10).
+//! Keeps excluded and masked columns hidden when columns or tables are renamed or swapped (rule
+//! R10).
 //!
-//! Each table description lists its hidden columns, with the names under which rules matched them.
-//! A column inherits those names from the column that it was, so a rule applies until it is removed.
+//! Each stored table description lists its hidden columns, with the names that the configured rules
+//! matched. A renamed column keeps those names, so it stays hidden until the rule is removed.
 
 use std::sync::Arc;
 
@@ -12,18 +13,21 @@ use highwater_connector::{
 use super::{ColumnRules, copies};
 use crate::schema::{At, SchemaHistory};
 
-/// A column of a source table, whether or not it is delivered.
+/// The name and id of a source table's column, before exclusions and masks are applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ColumnName {
     /// The column's id.
     pub id: Option<String>,
     /// The column's name.
     pub name: String,
-    /// The ids of earlier columns that could be this column, if the source cannot prove which one
-    /// it is.
+    /// The ids of columns in earlier versions of the table that may have been renamed to this
+    /// column. It is used when the source cannot tell which one was.
     pub may_be: Vec<String>,
-    /// The column's names in the current catalog, if the source is reading older changes. Column
-    /// rules match these names too, so a rule updated after a rename also covers older changes.
+    /// The names that the column has in the database today, if the source is still reading changes
+    /// from before a rename.
+    ///
+    /// Exclusions and masks match these names too, so a rule that was updated after the rename also
+    /// covers the older changes.
     pub later_names: Vec<String>,
     /// For a generated column, the ids of the columns that its expression reads.
     pub computed_from: Vec<String>,
@@ -32,37 +36,40 @@ pub struct ColumnName {
 /// A table as the source sees it, before any column rule applies.
 #[derive(Clone, Copy, Debug)]
 pub struct SourceTable<'a> {
-    /// The table's name in its description.
+    /// The table's qualified name, as it is stored in the schema history.
     pub table: &'a str,
-    /// The table's name as rules match it, then those of the partitioned tables that contain it.
+    /// The qualified names to match column rules against: the table's own name first, then the
+    /// names of its parent tables if it is a partition.
     pub names: &'a [String],
     /// Other tables whose exclusions and masks also apply to this one. For example, a schema
     /// migration tool's work table is related to the table that it will replace.
     pub related: &'a [String],
-    /// The table's id, the partitioned tables that contain it, and the ids of columns known to be
-    /// dropped.
+    /// The table's id, its parent tables if it is a partition, and the ids of its dropped columns.
     pub identity: &'a TableIdentity,
     /// All columns, in the table's order.
     pub columns: &'a [ColumnName],
 }
 
-/// The column rules for one version of one table.
+/// The result of `ColumnRules::follow`: the exclusions and masks that apply to one version of a
+/// table, taking earlier renames into account.
 #[derive(Clone, Debug)]
 pub struct Followed {
     /// The connector's column rules, extended so that a hidden column stays hidden after a rename.
     pub rules: ColumnRules,
-    /// The value for [`TableIdentity::hidden`] in the table's description.
+    /// The table's excluded and masked columns. The caller stores them in
+    /// [`TableIdentity::hidden`].
     pub hidden: Vec<HiddenColumn>,
-    /// A warning for each column that is hidden for a reason other than its current name, and for
-    /// each column that a rename took off `column.include.list`.
+    /// Warnings about columns that are hidden unexpectedly, for example because a rule matches a
+    /// former name, or `column.include.list` lacks the new name.
     pub warnings: Vec<String>,
-    /// The columns whose values were hidden until now. Consumers lack them in existing rows.
+    /// The names of the columns that were excluded or masked before and no longer are. Rows that
+    /// were already delivered lack their values.
     pub revealed: Vec<String>,
 }
 
 impl ColumnRules {
-    /// Returns the column rules for `table` at the point `at`. Columns that were excluded or masked
-    /// under an earlier name in `history` stay hidden.
+    /// Returns the exclusions and masks for `table` at the log position `at`. A column that was
+    /// hidden under an earlier name in `history` stays hidden.
     pub fn follow(&self, history: &SchemaHistory, table: &SourceTable<'_>, at: At<'_>) -> Followed {
         let id = table.identity.id.as_deref();
         let newest = id.and_then(|id| history.by_id(id));
@@ -114,8 +121,8 @@ impl ColumnRules {
         Followed { rules: Self { remembered, ..self.clone() }, hidden, warnings, revealed }
     }
 
-    /// Returns the reasons to hide `column` that follow from its current name alone, without the
-    /// schema history.
+    /// Matches the exclusions, masks and include list against the column's current name, and
+    /// returns the matches. Former names are not considered.
     fn by_name(&self, table: &SourceTable<'_>, column: &str) -> HiddenColumn {
         let qualified =
             |table: &String| QualifiedColumn { table: table.clone(), column: column.to_owned() };
@@ -131,8 +138,8 @@ impl ColumnRules {
         )
     }
 
-    /// Returns a copy of `column` that keeps only the reasons to hide it that the current
-    /// configuration still supports.
+    /// Returns a copy of the stored hidden `column` without the rule matches that no longer apply,
+    /// for example because an exclusion was removed from the configuration.
     fn still_applying(&self, table: &SourceTable<'_>, column: &HiddenColumn) -> HiddenColumn {
         let include = &self.filter.include;
         let is_unlisted = |name: &QualifiedColumn| {
@@ -148,8 +155,8 @@ impl ColumnRules {
         column
     }
 
-    /// Returns the former name of `column` if `column.include.list` matches that name, and the
-    /// column is excluded only because its new name is not listed.
+    /// Returns the former name of a renamed column that is excluded only because
+    /// `column.include.list` has its old name and not its new one.
     fn listed_name(
         &self,
         before: &TableDescription,
@@ -199,10 +206,11 @@ impl ColumnRules {
     }
 }
 
-/// Returns the descriptions of other tables whose values `table` may now contain.
+/// Returns the descriptions of the tables whose data may have been copied or moved into `table`, so
+/// that it can inherit their hidden columns.
 ///
-/// The candidates are the previous table with the same name, the tables in `table.related`, and the
-/// most recently described table in the same partition tree.
+/// These are the previous table with the same name, the tables in `table.related`, and the most
+/// recently described table in the same partition tree.
 fn predecessors(
     history: &SchemaHistory,
     table: &SourceTable<'_>,
@@ -238,7 +246,10 @@ fn predecessors(
     found
 }
 
-/// Returns the columns that `before` hid, and that are now visible or masked instead of excluded.
+/// Returns the names of the columns that are less hidden than in the earlier table version
+/// `before`.
+///
+/// Such a column is now delivered in full, or was excluded and is now only masked.
 fn revealed(
     before: &TableDescription,
     table: &SourceTable<'_>,
@@ -260,15 +271,15 @@ const fn is_hidden(column: &HiddenColumn) -> bool {
     !column.matched.is_empty() || !column.unlisted.is_empty() || !column.suspected.is_empty()
 }
 
-/// Collects the reasons to hide each column of one table, from the configured rules and from stored
-/// table descriptions.
+/// Works out which columns of one table must be excluded or masked, from the configured rules and
+/// the table's earlier versions.
 struct Memory<'a> {
     rules: &'a ColumnRules,
     table: &'a SourceTable<'a>,
-    /// One entry for each column of the table.
+    /// The rule matches found so far for each column, in the table's order.
     columns: Vec<HiddenColumn>,
-    /// Columns that were hidden earlier and are now missing without proof of a drop. They are
-    /// remembered in case they reappear.
+    /// Excluded or masked columns that the table no longer seems to have, although no drop was
+    /// seen. They are remembered in case they reappear.
     absent: Vec<HiddenColumn>,
 }
 
@@ -298,8 +309,8 @@ impl<'a> Memory<'a> {
         Self { rules, table, columns, absent: Vec::new() }
     }
 
-    /// Hides each current column that is, or could be, a column that the earlier description
-    /// `before` hid.
+    /// Hides each column that was excluded or masked in the earlier table version `before`. A
+    /// column that might be such a column under a new name is hidden too.
     fn inherit(&mut self, before: &TableDescription) {
         let identity = self.table.identity;
         let is_own = before.identity.id.is_some() && before.identity.id == identity.id;
@@ -314,9 +325,12 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Hides columns that the newer description `later` hides, when older changes are replayed. A
-    /// column qualifies only if it already has its name in `later`, or was hidden in `own`, the
-    /// description in force. Hiding any other column would make a replay differ from the first run.
+    /// Applies the exclusions and masks of a newer table version, `later`, while older changes are
+    /// being read again.
+    ///
+    /// A column is hidden only if it already has the name that it has in `later`, or if `own`, the
+    /// version being read, hides it. Hiding any other column would make the records differ from
+    /// those of the first run.
     fn inherit_later(&mut self, later: &TableDescription, own: Option<&TableDescription>) {
         for hidden in &later.identity.hidden {
             let was_hidden =
@@ -332,8 +346,10 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Looks up the previously hidden column by id, and returns true if it still exists or is known
-    /// to be dropped. If it exists, it inherits the reasons for which it was hidden.
+    /// Finds the current column with the same id as `hidden`, and copies the exclusions and masks
+    /// to it.
+    ///
+    /// Returns false if no column has that id and the column is not known to be dropped.
     fn settle(&mut self, hidden: &HiddenColumn) -> bool {
         let Some(id) = &hidden.id else { return false };
         let Some(column) = self.columns.iter_mut().find(|column| column.id == hidden.id) else {
@@ -343,9 +359,10 @@ impl<'a> Memory<'a> {
         true
     }
 
-    /// Handles a previously hidden column that cannot be traced by id. The current column of the
-    /// same name inherits its reasons to be hidden, and other columns that could hold its values
-    /// are excluded.
+    /// Handles an excluded or masked column whose id is no longer found in the table.
+    ///
+    /// A current column with the same name gets the same exclusion or mask. Any other column that
+    /// could contain the hidden values is excluded.
     fn inherit_unproven(&mut self, before: &TableDescription, hidden: &HiddenColumn, is_own: bool) {
         let known = || {
             let hidden = before.identity.hidden.iter().map(|old| (&old.id, &old.name, false));
@@ -391,8 +408,10 @@ impl<'a> Memory<'a> {
         }
     }
 
-    /// Excludes each generated column that is computed from an excluded or masked column, unless a
-    /// rule already hides the generated column's own values.
+    /// Excludes generated columns that are computed from an excluded or masked column, because they
+    /// could reveal its values.
+    ///
+    /// A generated column that has its own exclusion or mask is left as it is.
     fn withhold_computed(&mut self) {
         let rules = self.rules;
         let secret_names = |column: &HiddenColumn| -> Vec<QualifiedColumn> {
@@ -435,7 +454,8 @@ impl<'a> Memory<'a> {
     }
 }
 
-/// Gives `column` the reasons for which `earlier` was hidden.
+/// Copies the rule matches of `earlier` to `column`, so that `column` is excluded or masked in the
+/// same way.
 fn merge(column: &mut HiddenColumn, earlier: &HiddenColumn) {
     add_new(&mut column.matched, earlier.matched.iter().cloned());
     add_new(&mut column.unlisted, earlier.unlisted.iter().cloned());

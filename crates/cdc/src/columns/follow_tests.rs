@@ -6,17 +6,17 @@ use crate::schema::{
     LogicalType, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaHistory,
 };
 
-/// A test source that restarts before each look at a table, so that it remembers only what the
-/// stored descriptions contain.
+/// A fake source that rebuilds its schema history from the stored descriptions before every step,
+/// as if it had restarted.
 #[derive(Default)]
 struct Source {
     rules: ColumnRules,
     stored: Vec<TableDescription>,
     position: u32,
     may_be: Vec<String>,
-    /// The later names of the column named `secret`.
+    /// The value of `ColumnName::later_names` for the test column `secret`.
     later_names: Vec<String>,
-    /// The inputs of the column named `generated`.
+    /// The ids of the columns that the test column `generated` is computed from.
     computed_from: Vec<String>,
     last: Option<(Followed, Resolved)>,
 }
@@ -32,7 +32,8 @@ impl Source {
         self.rules = ColumnRules::read(&Config::default().with(key, patterns)).unwrap();
     }
 
-    /// Returns the delivered columns. A masked column ends in `*`.
+    /// Applies the column rules to the next version of a table, and returns the names of the
+    /// delivered columns. A masked column's name ends in `*`.
     fn observe(&mut self, table: &str, observed: ObservedColumns) -> String {
         self.position += 1;
         let shown = self.describe(table, observed.clone());

@@ -1,4 +1,5 @@
-//! Debezium's keys that select, mask and shorten columns, and that choose the record key.
+//! Debezium's settings that select, mask and truncate columns, and that choose the columns of the
+//! record key.
 
 mod copies;
 mod follow;
@@ -19,29 +20,34 @@ use type_rules::TypeRules;
 
 const KEY_COLUMNS: &str = "message.key.columns";
 
-/// One connector's rules for columns. Patterns match `schema.table.column`, in any case.
+/// A connector's settings for excluding, masking and truncating columns, and for choosing key
+/// columns. Patterns match `schema.table.column`, ignoring case.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnRules {
     filter: NameFilter,
-    /// The masks. Those that hide values come first, so that a column never gets the weaker of two
-    /// masks.
+    /// The configured masks and truncations, each with its column patterns. Masks sort before
+    /// truncations, so a column that matches both is masked.
     masks: Vec<(Patterns, Mask)>,
     keys: Vec<Patterns>,
     /// The rules that change or report the types of columns.
     pub types: TypeRules,
-    /// The hidden columns of one table. It is empty except in the rules that `follow` returns for
-    /// that table.
+    /// The excluded and masked columns of one table, with their former names. Only the rules that
+    /// `follow` returns have entries here.
     remembered: Vec<HiddenColumn>,
-    /// The present and former column names through which a rule hides a column, by table id. All
-    /// clones share the map, so that a task's background checks see what `follow` has found.
+    /// For each table id, the current and former column names that an exclusion or mask has
+    /// matched.
+    ///
+    /// All clones share the map, so that the background check for unused patterns sees these
+    /// matches.
     matches: Arc<Mutex<BTreeMap<String, Vec<String>>>>,
 }
 
 impl ColumnRules {
-    /// Reads the rules.
+    /// Reads the column exclusions, masks, key columns and type rules from a connector's
+    /// configuration.
     ///
     /// # Errors
-    /// The first key that is invalid.
+    /// When a setting is invalid.
     pub fn read(config: &Config) -> Result<Self, Problem> {
         let compile = |key: &str, items: &[String]| {
             Patterns::new(items, false).map_err(|error| {
@@ -87,7 +93,8 @@ impl ColumnRules {
         !self.masks.is_empty() || !self.filter.exclude.is_empty() || self.has_keys()
     }
 
-    /// Returns true if there is a pattern that [`Self::unmatched`] can report.
+    /// Returns true if any exclusion, mask, key or type rule is configured with a column pattern.
+    /// [`Self::unmatched`] checks these patterns.
     pub fn has_patterns(&self) -> bool {
         self.names_columns() || self.types.column_patterns().any(|patterns| !patterns.is_empty())
     }
@@ -97,8 +104,10 @@ impl ColumnRules {
         self.masks.is_empty() && self.filter.exclude.is_empty() && self.filter.include.is_empty()
     }
 
-    /// Returns true if an exclusion or a mask names this column, so that it must not be in a key. As in
-    /// Debezium, a column that an include list omits stays in the key.
+    /// Returns true if the column is excluded or masked, and so must not be part of a record key.
+    ///
+    /// Omitting a column from `column.include.list` does not count. As in Debezium, such a column
+    /// stays in the key.
     pub fn hides(&self, table: &str, column: &ColumnSchema) -> bool {
         let suspected = self.memory(&column.name).into_iter().flat_map(|hidden| &hidden.suspected);
         let mut names = self.former_names(&column.name);
@@ -107,7 +116,8 @@ impl ColumnRules {
         names.iter().any(|name| self.is_secret(name))
     }
 
-    /// Returns true if an exclusion or a mask that hides values matches a qualified column name.
+    /// Returns true if the qualified column `name` matches an exclusion or a mask. Truncations do
+    /// not count.
     fn is_secret(&self, name: &str) -> bool {
         self.filter.exclude.matches(name)
             || self.masks.iter().any(|(patterns, mask)| mask.hides() && patterns.matches(name))
@@ -137,13 +147,17 @@ impl ColumnRules {
         matched.map(ToString::to_string).collect()
     }
 
-    /// Applies the rules to a column of `table`. `length` is its declared length, if it has one.
+    /// Marks `column` of `table` as excluded or masked if a configured rule matches it. `length` is
+    /// the column's declared length, which limits the length of a hash.
     pub fn apply(&self, table: &str, column: &mut ColumnSchema, length: Option<usize>) {
         self.apply_any(&[table.to_owned()], &[], column, length);
     }
 
-    /// Applies the rules to a column of a table that has several `names`, such as a partition. The
-    /// exclusions and masks of the `related` tables apply too, but their inclusions do not.
+    /// Marks `column` as excluded or masked if a rule matches it under any of its table's `names`.
+    /// For example, a partition also has its parents' names.
+    ///
+    /// Exclusions and masks for the `related` tables apply too. Their entries in
+    /// `column.include.list` do not.
     pub fn apply_any(
         &self,
         names: &[String],
@@ -197,8 +211,10 @@ impl ColumnRules {
         self.keys.iter().flat_map(|patterns| patterns.unmatched(names)).collect()
     }
 
-    /// Stores the names through which the rules hide the columns of a table, for [`Self::unmatched`].
-    /// `earlier` has the names under which hidden columns were once delivered.
+    /// Remembers which column names of a table the rules matched, so that [`Self::unmatched`] does
+    /// not report those rules as unused.
+    ///
+    /// `earlier` has the former names under which now hidden columns were delivered.
     fn record_matches(
         &self,
         table_id: &str,
@@ -217,9 +233,10 @@ impl ColumnRules {
         matches.extend((!names.is_empty()).then(|| (table_id.to_owned(), names)));
     }
 
-    /// Returns the patterns of exclusions, masks, keys and type rules that match none of these qualified
-    /// column names.
-    /// A rule that still hides a renamed column counts as matching.
+    /// Returns the configured column patterns that match none of the qualified column `names`.
+    ///
+    /// Exclusions, masks, key columns and type rules are checked. A pattern that still hides a
+    /// renamed column by its former name is not returned.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
         let mut names = names.to_vec();
         names.extend(

@@ -10,7 +10,8 @@ const BY_COLUMN: &str = "column.propagate.source.type";
 const BY_TYPE: &str = "datatype.propagate.source.type";
 const CONVERTERS: &str = "converters";
 
-/// The converter classes for MySQL and MariaDB, under their present and their former package.
+/// The class names of Debezium's built-in type converters for MySQL and MariaDB. Each is listed
+/// under its current and its former Java package.
 pub const BINLOG_CONVERTERS: &[&str] = &[
     "io.debezium.connector.binlog.converters.TinyIntOneToBooleanConverter",
     "io.debezium.connector.binlog.converters.JdbcSinkDataTypesConverter",
@@ -22,7 +23,8 @@ pub const BINLOG_CONVERTERS: &[&str] = &[
 pub const ORACLE_CONVERTERS: &[&str] =
     &["io.debezium.connector.oracle.converters.NumberOneToBooleanConverter"];
 
-/// The prefixes of other keys that end in `.type`, and so look like a converter's class.
+/// The prefixes of configuration keys that may end in `.type` but must not be mistaken for a
+/// `<converter>.type` key.
 const OTHER_KEYS: [&str; 12] = [
     "column.propagate.",
     "datatype.propagate.",
@@ -38,7 +40,8 @@ const OTHER_KEYS: [&str; 12] = [
     "cdc.",
 ];
 
-/// Returns the keys of `converters`, for a source to which the converter `classes` apply.
+/// Returns the definitions of the `converters` setting and its options. `classes` lists the
+/// converter classes that the source supports.
 pub fn converter_keys(classes: &[&str]) -> Vec<ConfigKey> {
     use Importance::Low;
     use KeyType::{Boolean, List, String};
@@ -69,8 +72,8 @@ pub fn converter_keys(classes: &[&str]) -> Vec<ConfigKey> {
     all
 }
 
-/// Returns a problem for each converter that is not one of `classes`, and for each option that
-/// belongs to no listed converter.
+/// Validates the `converters` setting. Reports each converter whose class is not in `classes`, and
+/// each option of a converter that is not listed.
 pub fn converter_problems(classes: &[&str], config: &Config) -> Vec<Problem> {
     let (names, mut problems) = (config.list(CONVERTERS), Vec::new());
     for key in names.iter().map(|name| format!("{name}.type")) {
@@ -146,10 +149,12 @@ impl Effect {
     }
 }
 
-/// One connector's rules for the types of columns.
+/// A connector's settings that convert column types (`converters`) or add the database's type names
+/// to schemas (`*.propagate.source.type`).
 #[derive(Clone, Debug, Default)]
 pub struct TypeRules {
-    /// The converters in their order, each with its columns. An empty list selects every column.
+    /// The configured converters, in order, each with the patterns of the columns that it applies
+    /// to. No patterns means all columns.
     converters: Vec<(Patterns, Effect)>,
     by_column: Patterns,
     by_type: Patterns,
@@ -185,7 +190,8 @@ impl TypeRules {
         Ok(Self { converters, by_column: list(BY_COLUMN)?, by_type: list(BY_TYPE)? })
     }
 
-    /// Returns a configured key that has an effect only with Debezium's value formats.
+    /// Returns the name of the first type setting that is in use, such as `converters`. These
+    /// settings work only with Debezium's value formats.
     pub(crate) fn key(&self) -> Option<&'static str> {
         let keys = [
             (CONVERTERS, self.converters.is_empty()),
@@ -200,8 +206,11 @@ impl TypeRules {
         self.converters.iter().map(|(columns, _)| columns).chain([&self.by_column])
     }
 
-    /// Applies the rules to a column of a table that has these qualified `names`. Call it after the
-    /// masks are applied. `declared` is called only if there are rules.
+    /// Applies the configured type converters and source type propagation to `column`. Call it
+    /// after the masks are applied.
+    ///
+    /// `names` are the qualified names of the column's table. `declared` returns the column's
+    /// database type, and is called only if a type setting is in use.
     pub fn apply(
         &self,
         names: &[String],

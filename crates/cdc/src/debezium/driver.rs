@@ -1,17 +1,18 @@
-//! Applies the JDBC driver properties (`driver.*` keys) that mean the same as a source's own keys.
+//! Translates JDBC driver properties (`driver.*` keys) into the equivalent Highwater settings.
 
 use highwater_connector::{Config, ConfigDef, ConfigKey, Importance, KeyType, Problem};
 
-/// A configuration key that sets another key.
+/// A JDBC driver property (`driver.*`) that is accepted as another name for a Highwater setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Alias {
     /// The name of the driver's key.
     pub name: &'static str,
     /// The type of the driver's key.
     pub key_type: KeyType,
-    /// The source's own key.
+    /// The name of the Highwater setting that the driver property sets.
     pub target: &'static str,
-    /// Converts a value of the driver's key to one of the own key. `None` sets nothing.
+    /// Converts the driver property's value to a value of the `target` setting. If it returns
+    /// `None`, the setting is left unchanged.
     pub translate: fn(&str) -> Option<String>,
     /// The documentation of the driver's key.
     pub documentation: &'static str,
@@ -25,28 +26,33 @@ impl Alias {
     }
 }
 
-/// The type of a driver's timeout, where 0 sets none.
+/// The value type of a JDBC driver's timeout property: a non-negative integer, where 0 means no
+/// timeout.
 pub const TIMEOUT: KeyType = KeyType::Int { min: 0, max: 2_147_483_647 };
 
-/// Translates a value that needs no change.
+/// Returns the value unchanged. It is the `Alias::translate` function for a driver property that
+/// needs no conversion.
 pub fn same(value: &str) -> Option<String> {
     Some(value.to_owned())
 }
 
-/// Translates a timeout in milliseconds.
+/// Parses a driver's timeout in milliseconds. Returns `None` if it is 0 or not a number.
 pub fn millis(value: &str) -> Option<String> {
     value.trim().parse::<u64>().ok().filter(|count| *count > 0).map(|count| count.to_string())
 }
 
-/// Translates a timeout in seconds to one in milliseconds.
+/// Converts a driver's timeout from seconds to milliseconds. Returns `None` if it is 0 or not a
+/// number.
 pub fn seconds(value: &str) -> Option<String> {
     millis(value).map(|count| count + "000")
 }
 
-/// Returns the configuration with the values that its `aliases` stand for.
+/// Returns a copy of `config` in which each driver property in `aliases` has set its equivalent
+/// Highwater setting.
 ///
 /// # Errors
-/// When a value is invalid for its target, or contradicts a value other than the target's default.
+/// When a value is invalid for that setting, or the setting already has a different, non-default
+/// value.
 pub fn applied(
     aliases: &[Alias],
     definition: &ConfigDef,

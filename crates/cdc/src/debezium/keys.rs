@@ -4,14 +4,15 @@
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem, keys};
 
-/// A configuration key that supports only some values, as a tuple of name, supported values and
-/// explanation.
+/// A configuration key of which only some values are supported: `(name, supported values,
+/// explanation)`.
 ///
-/// The explanation gives the reason and an alternative. An empty value is always accepted.
+/// The explanation tells the user why other values are rejected and what to use instead. An empty
+/// value is always accepted.
 pub type Restricted = (&'static str, &'static [&'static str], &'static str);
 
-/// Configuration keys that are accepted but have no effect, and the reason. The reason starts with
-/// `Ignored: `.
+/// A group of configuration keys that are accepted but have no effect: `(names, reason)`. The
+/// reason starts with `Ignored: `.
 pub type Ignored = (&'static [&'static str], &'static str);
 
 /// The defaults of every source under `debezium.defaults=true`.
@@ -28,8 +29,8 @@ const JAVA: &str =
 const CUSTOM_SNAPSHOT: &str =
     "Custom and configuration-based snapshots do not exist. Use snapshot.mode.";
 
-/// The restriction of `converters` for a source to which none of Debezium's built-in converters
-/// applies.
+/// Rejects any value of the `converters` setting. It is used by sources for which Debezium has no
+/// built-in type converter.
 pub const NO_CONVERTERS: Restricted = ("converters", &[], JAVA);
 
 /// The supported values of `topic.naming.strategy` for a database that has schemas.
@@ -218,7 +219,8 @@ pub fn problems(restricted: &[Restricted], config: &Config) -> Vec<Problem> {
     problems
 }
 
-/// Returns the implemented keys, which [`Options`](super::Options) and the value modes read.
+/// Returns the definitions of the Debezium configuration keys that every source implements.
+/// [`Options`](super::Options) and `ValueModes` read their values.
 pub fn common() -> Vec<ConfigKey> {
     [format_keys(), column_keys(), side_keys()].concat()
 }

@@ -1,4 +1,5 @@
-//! Debezium's configuration keys, signals and side records, for every database source.
+//! Debezium compatibility that all database sources share: configuration keys, signals, heartbeats,
+//! transaction metadata and notifications.
 
 pub mod driver;
 pub mod keys;
@@ -16,16 +17,20 @@ use crate::skip::{SKIP_ROWS, SkipList};
 pub use overrides::SnapshotFilter;
 pub use signal::{Action, Signal};
 
-/// The shortest time between two heartbeats, which may each run a query (rule R8).
+/// The minimum heartbeat interval. It limits the load on the database, because each heartbeat may
+/// run a query (rule R8).
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The key that leaves out updates which change no delivered column.
+/// The name of the setting that drops updates in which no delivered column changed.
 pub const SKIP_UNCHANGED: &str = "skip.messages.without.change";
 
 const TOPIC_NAMING: &str = "topic.naming.strategy";
 
-/// Returns the settings that decide which updates [`SKIP_UNCHANGED`] leaves out, for a source whose
-/// event numbers depend on them. The text is empty if that key is off.
+/// Returns a fingerprint of the settings that decide which updates [`SKIP_UNCHANGED`] drops, or an
+/// empty string if that setting is off.
+///
+/// A source needs it if dropping an update changes the numbers of the later events in a
+/// transaction.
 pub fn skipping_fingerprint(config: &Config) -> String {
     let is_counted = |key: &&str| {
         [SKIP_UNCHANGED, "message.key.columns", "include.unknown.datatypes"].contains(key)
@@ -35,7 +40,7 @@ pub fn skipping_fingerprint(config: &Config) -> String {
     keys.map(|key| format!("\0{key}={}", config.text(key))).collect::<Vec<_>>().concat()
 }
 
-/// The settings that Debezium's common keys select.
+/// The parsed values of the Debezium configuration keys that all sources share.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// Whether `debezium.defaults` is on.
@@ -50,30 +55,32 @@ pub struct Options {
     pub skips_unchanged: bool,
     /// Whether topic names are escaped as in Debezium's Unicode naming strategies.
     pub escapes_topics: bool,
-    /// The rows that snapshots read.
+    /// The configured limits on which tables and rows snapshots read.
     pub snapshot: SnapshotFilter,
     /// The heartbeat topic and the heartbeat interval. `None` if heartbeats are disabled.
     pub heartbeat: Option<(Arc<str>, Duration)>,
-    /// The topic of transaction metadata.
+    /// The topic for transaction `BEGIN` and `END` records. `None` if they are disabled.
     pub transaction_topic: Option<Arc<str>>,
-    /// The topic of notifications.
+    /// The topic for notifications about snapshot progress. `None` if they are not written to a
+    /// topic.
     pub notification_topic: Option<Arc<str>>,
     /// Whether notifications are logged.
     pub logs_notifications: bool,
-    /// The table whose inserts are signals.
+    /// The database table into which users insert Debezium signals, such as snapshot requests.
     pub signal_table: Option<String>,
-    /// The topic whose records are signals, if their key is the topic prefix.
+    /// The topic to which users send Debezium signals. Only records whose key equals `topic.prefix`
+    /// are for this connector.
     pub signal_topic: Option<String>,
     /// The rows that an operator has allowed the source to skip.
     pub skips: SkipList,
 }
 
 impl Options {
-    /// Reads the keys of [`keys::common`] for a connector with this topic prefix.
+    /// Parses the settings that [`keys::common`] defines. `prefix` is the connector's
+    /// `topic.prefix`.
     ///
     /// # Errors
-    /// The first key that is invalid, or that requires per-table topics while `is_per_table` is
-    /// false.
+    /// When a setting is invalid, or requires one topic per table while `is_per_table` is false.
     pub fn read(config: &Config, prefix: &str, is_per_table: bool) -> Result<Self, Problem> {
         let signals = channels(config, "signal.enabled.channels", &["source", "kafka"])?;
         let notifications = channels(config, "notification.enabled.channels", &["sink", "log"])?;
@@ -144,8 +151,9 @@ impl Options {
         }
     }
 
-    /// Returns true if record keys are the rows' own keys, encoded as JSON by the source.
-    /// Converters, transforms and `message.key.columns` each make this false.
+    /// Returns true if each record's key is the table's own key, encoded as JSON by the source.
+    ///
+    /// It is false if a converter, a transform or `message.key.columns` can change the key.
     pub fn has_row_keys(&self) -> bool {
         self.path == RecordPath::Direct && !self.columns.has_keys()
     }
@@ -156,7 +164,8 @@ fn is_topic_name(name: &str) -> bool {
     (1..250).contains(&name.len()) && name.bytes().all(is_valid) && !name.starts_with("highwater.")
 }
 
-/// Returns the channels that a key enables. `jmx` has no effect, because there is no JVM.
+/// Parses the list of signal or notification channels in the setting `key`, and rejects names that
+/// are not `known`. `jmx` is accepted but has no effect.
 fn channels(config: &Config, key: &str, known: &[&str]) -> Result<Vec<String>, Problem> {
     let channels: Vec<String> = config.list(key).into_iter().map(str::to_ascii_lowercase).collect();
     match channels.iter().find(|it| *it != "jmx" && !known.contains(&it.as_str())) {

@@ -1,6 +1,8 @@
-//! `snapshot.select.statement.overrides` and `snapshot.include.collection.list`, as conditions on rows.
+//! Translates `snapshot.select.statement.overrides` and `snapshot.include.collection.list` into SQL
+//! `WHERE` conditions.
 //!
-//! Snapshots read in key order and in chunks, so they cannot run a user's statement as it is.
+//! Snapshots read in key order and in chunks, so they cannot run a user's `SELECT` statement
+//! unchanged.
 
 use std::sync::LazyLock;
 
@@ -57,7 +59,8 @@ impl SnapshotFilter {
         Ok(Self { included, conditions })
     }
 
-    /// Returns the key that restricts snapshots, if one does.
+    /// Returns the name of a configured setting that limits the tables or rows of snapshots, or
+    /// `None` if there is none.
     pub fn key(&self) -> Option<&'static str> {
         let overrides = (!self.conditions.is_empty()).then_some(OVERRIDES);
         overrides.or((!self.included.is_empty()).then_some(INCLUDED))
@@ -69,7 +72,8 @@ impl SnapshotFilter {
         self.conditions.iter().map(|(_, condition)| condition.as_str())
     }
 
-    /// Returns the tables and patterns that match none of these table names.
+    /// Returns the table names and patterns in the snapshot settings that match none of the tables
+    /// in `names`.
     pub fn unmatched(&self, names: &[String]) -> Vec<&str> {
         let tables = self.conditions.iter().map(|(table, _)| table.as_str());
         let tables = tables.filter(|table| !names.iter().any(|it| it.eq_ignore_ascii_case(table)));
@@ -81,8 +85,10 @@ impl SnapshotFilter {
         self.condition_of_any(&[table])
     }
 
-    /// Returns the condition for a table that has several names, such as with and without its database.
-    /// The first name that has a condition decides.
+    /// Returns the SQL condition that limits a table's snapshot, or `None` if all rows are read.
+    ///
+    /// `names` are alternative names of the table, such as with and without its database. The first
+    /// name that has a condition is used.
     pub fn condition_of_any(&self, names: &[&str]) -> Option<&str> {
         if !self.included.is_empty() && !names.iter().any(|name| self.included.matches(name)) {
             return Some(NO_ROWS);
@@ -94,7 +100,7 @@ impl SnapshotFilter {
     }
 }
 
-/// Returns the table and the condition of a statement.
+/// Parses `SELECT * FROM table [WHERE condition]`, and returns the table name and the condition.
 pub(super) fn select(statement: &str) -> Result<(String, Option<String>), String> {
     let unsupported = "must have the form SELECT * FROM table [WHERE condition] [ORDER BY columns], without an alias; to \
                        leave out columns use column.exclude.list, and put joins and limits in a subquery of \

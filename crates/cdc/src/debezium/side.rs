@@ -67,10 +67,11 @@ pub fn heartbeat(server: &str, now_us: i64) -> [SchemaAndValue; 2] {
     [filled(&HEARTBEAT[0], [Value::text(server)]), filled(&HEARTBEAT[1], [millis(now_us)])]
 }
 
-/// Counts the events of a transaction, for its metadata.
+/// Counts a transaction's change events, and builds its `BEGIN` and `END` records for Debezium's
+/// transaction metadata topic.
 #[derive(Clone, Debug, Default)]
 pub struct Transaction {
-    /// The id in the transaction's records.
+    /// The transaction id, as it is written in the `BEGIN` and `END` records.
     pub id: String,
     time_us: i64,
     total: u64,
@@ -83,8 +84,10 @@ impl Transaction {
         Self { id, time_us, ..Self::default() }
     }
 
-    /// Counts `events` more events of `table`. Returns two numbers for the first of these events,
-    /// both from 1: its order in the transaction, and its order among the table's events.
+    /// Adds `events` change events of `table` to the transaction's counts.
+    ///
+    /// Returns the ordinal of the first added event within the whole transaction, and its ordinal
+    /// among the events of `table`. Both start at 1.
     pub fn add(&mut self, table: &str, events: u64) -> (u64, u64) {
         let known = self.tables.iter().rposition(|(name, _)| name == table);
         let at = known.unwrap_or_else(|| {
@@ -125,7 +128,7 @@ impl Transaction {
 pub struct Notification {
     /// The id of the signal that requested the snapshot, or `None` for the first snapshot.
     pub request: Option<String>,
-    /// Debezium's type, such as `STARTED`.
+    /// The notification's type as Debezium names it, such as `STARTED`.
     pub kind: &'static str,
     /// The name-value pairs of the notification's additional data.
     pub data: Vec<(&'static str, String)>,

@@ -10,16 +10,18 @@ use crate::snapshot::check_condition;
 /// The longest signal, in bytes.
 const MAX_BYTES: usize = 1 << 20;
 
-/// The request in a signal. Patterns match `schema.table`.
+/// The action that a Debezium signal requests. Its table patterns are matched against
+/// `schema.table`.
 #[derive(Clone, Debug)]
 pub enum Action {
     /// Take a snapshot of the matching tables while changes continue to stream.
     Snapshot {
-        /// The patterns as they were written.
+        /// The table patterns as the user wrote them in the signal.
         names: Vec<String>,
         /// The tables to read.
         tables: Patterns,
-        /// SQL conditions. The first whose pattern matches a table applies to it.
+        /// SQL conditions that limit the rows to read, each with a table pattern. A table uses the
+        /// first condition whose pattern matches it.
         conditions: Vec<(Patterns, String)>,
     },
     /// Cancel the snapshots of these tables, or all if there are no patterns.
@@ -30,14 +32,15 @@ pub enum Action {
     Resume,
     /// Log this message.
     Log(String),
-    /// No action. The signal is one of Debezium's watermarks, which a signal table may still hold.
+    /// Do nothing. The signal is a watermark that Debezium wrote to the signal table for its own
+    /// incremental snapshots.
     None,
 }
 
-/// A signal with its id.
+/// A parsed Debezium signal, which is a user's command to a running connector.
 #[derive(Clone, Debug)]
 pub struct Signal {
-    /// The sender's id, which notifications repeat.
+    /// The id that the sender gave the signal. Notifications about the signal include it.
     pub id: String,
     /// The action, or the reason that the signal is ignored.
     pub action: Result<Action, String>,
@@ -53,7 +56,8 @@ struct Data {
     kind: String,
     additional_conditions: Vec<Condition>,
     additional_condition: Option<String>,
-    /// Ignored, because chunks always follow the table's own key.
+    /// Debezium's `surrogate-key` option. It is ignored, because snapshots always read in the order
+    /// of the table's own key.
     #[serde(rename = "surrogate-key")]
     _surrogate_key: Value,
 }
@@ -66,13 +70,14 @@ struct Condition {
 }
 
 impl Signal {
-    /// Reads the three columns of a row of the signal table.
+    /// Parses a signal from the `id`, `type` and `data` columns of a row in Debezium's signal
+    /// table.
     pub fn of_row(id: &str, kind: &str, data: &str) -> Self {
         let data = if data.trim().is_empty() { Ok(Value::Null) } else { json(data.as_bytes()) };
         Self { id: id.to_owned(), action: data.and_then(|data| action(kind, data)) }
     }
 
-    /// Reads the value of a record of the signal topic.
+    /// Parses a signal from the JSON value of a record in Debezium's signal topic.
     pub fn of_record(value: &[u8]) -> Self {
         let mut signal = match json(value) {
             Ok(Value::Object(signal)) => Value::Object(signal),

@@ -1,6 +1,7 @@
-//! Reads an envelope in the compact form that the encoders write, without the general JSON parser.
+//! A fast parser for change events in the exact JSON layout that Highwater's encoders write.
 //!
-//! Anything else, such as white space, an escape in a name or a DDL event, gives `None` and is left to the parser.
+//! It returns `None` for anything else, such as white space, an escape in a name or a DDL event.
+//! The caller then uses `serde_json`.
 
 use std::borrow::Cow;
 
@@ -10,8 +11,8 @@ use serde_json::value::RawValue;
 
 use super::event::{Envelope, Source};
 
-/// Parses an envelope in the compact form that the encoders write, with the same result as the
-/// general JSON parser. Returns `None` for any other text.
+/// Parses a change event in the exact JSON layout that Highwater writes. Returns `None` for any
+/// other text, which the caller then parses with `serde_json`.
 #[inline(always)]
 pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     let mut input = JsonScanner(text);
@@ -28,7 +29,8 @@ pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     input.0.is_empty().then_some(envelope)
 }
 
-/// Sets `slot`, or returns `None` if it is already set. The parser also rejects a repeated member.
+/// Stores `value` in `slot`. Returns `None` if the slot was already filled, because a repeated JSON
+/// member is an error.
 fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }
@@ -58,7 +60,7 @@ fn nullable<'a, T>(
     if input.expect("null").is_some() { Some(None) } else { read(input).map(Some) }
 }
 
-/// Reads any JSON value but null as raw text, using the general parser.
+/// Consumes the next JSON value with `serde_json`, and returns its unparsed text.
 fn raw<'a>(input: &mut JsonScanner<'a>) -> Option<&'a RawValue> {
     // The parser would skip white space, which the value's length does not include.
     let text = Some(input.0).filter(|text| !text.starts_with([' ', '\t', '\r', '\n']))?;

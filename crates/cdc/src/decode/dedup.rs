@@ -4,28 +4,32 @@ use std::collections::BTreeMap;
 
 use highwater_connector::{Generation, Hw};
 
-/// The greatest position seen in one lane (an ordered sequence of a source's changes).
+/// The position of the newest record seen in one ordered stream of changes (a lane). A record at or
+/// before this position is a duplicate.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LaneMark {
-    /// See [`Hw::position`].
+    /// The record's position in the source database's log, from [`Hw::position`].
     pub position: String,
-    /// See [`Hw::index`].
+    /// The index of the change among those with the same log position, from [`Hw::index`].
     pub index: u64,
-    /// See [`Hw::part`].
+    /// The index of the record among those that one change produced, from [`Hw::part`].
     pub part: u32,
-    /// The number of records at this position that the reader passed to [`DedupState::count`].
+    /// The number of records with this log position that passed the reader's filters.
+    /// [`DedupState::count`] increments it.
     pub shown: u64,
 }
 
-/// The greatest position seen in each lane (an ordered sequence of changes) of one generation.
+/// Detects duplicate change records by remembering the newest source position in each ordered
+/// stream of changes (lane).
 ///
 /// Duplicates do not change the state. It therefore depends only on the records in the log, and not
 /// on which of them a reader delivered (rule S1).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DedupState {
-    /// The generation of the last record, if there was one.
+    /// The source generation of the last record seen. Positions are comparable only within one
+    /// generation. `None` before the first record.
     pub generation: Option<Generation>,
-    /// The greatest position seen in each lane, by lane name.
+    /// The newest position seen in each ordered stream of changes (lane), by the lane's name.
     pub lanes: BTreeMap<String, LaneMark>,
 }
 
@@ -35,8 +39,11 @@ impl DedupState {
         self.lanes.get(hw.lane.as_ref()?).filter(|_| self.generation == Some(hw.generation))
     }
 
-    /// Returns whether the record was seen before. A record of another generation is always new
-    /// (rule P4), and so is a record without a lane (rule P5).
+    /// Returns true if the record's position is not after the newest one seen in its ordered stream
+    /// (lane).
+    ///
+    /// A record from another source generation is never a duplicate (rule P4). Neither is a record
+    /// without a lane, such as a snapshot row (rule P5).
     #[inline]
     pub fn is_duplicate(&self, hw: &Hw) -> bool {
         self.mark(hw).is_some_and(|mark| {
@@ -44,22 +51,22 @@ impl DedupState {
         })
     }
 
-    /// Returns true if the record directly follows the last record of its lane (an ordered sequence
-    /// of changes) and belongs to the same event.
+    /// Returns true if this record is the next part of the same change as the previous record, such
+    /// as the tombstone after a delete.
     pub fn continues(&self, hw: &Hw) -> bool {
         self.within(hw)
             .is_some_and(|mark| mark.index == hw.index && mark.part.checked_add(1) == Some(hw.part))
     }
 
-    /// Returns the greatest position seen in the record's lane, if that position is in the record's
-    /// transaction.
+    /// Returns the position of the newest record seen from the same transaction as `hw`. Returns
+    /// `None` if `hw` starts another transaction.
     #[inline]
     pub fn within(&self, hw: &Hw) -> Option<&LaneMark> {
         self.mark(hw).filter(|mark| mark.position == hw.position)
     }
 
-    /// Increments [`LaneMark::shown`] for the record's lane. A reader calls this after
-    /// [`Self::advance`] for each record that passes its filters.
+    /// Counts a record that passed the reader's filters, by incrementing [`LaneMark::shown`]. Call
+    /// it after [`Self::advance`].
     #[inline]
     pub fn count(&mut self, hw: &Hw) {
         if let Some(mark) = hw.lane.as_ref().and_then(|lane| self.lanes.get_mut(lane)) {
@@ -67,8 +74,8 @@ impl DedupState {
         }
     }
 
-    /// Makes the record's position the greatest one seen in its lane, unless the record is a
-    /// duplicate.
+    /// Remembers the record's position, so that later records at or before it are recognized as
+    /// duplicates. A duplicate changes nothing.
     pub fn advance(&mut self, hw: &Hw) {
         if self.generation != Some(hw.generation) {
             self.generation = Some(hw.generation);

@@ -14,8 +14,8 @@ use super::compact;
 use super::image::Name;
 use crate::schema::SchemaChange;
 
-/// The header that names the table of a tombstone which follows no delete. Its value is the
-/// qualified table name.
+/// The name of the header that holds a tombstone's qualified table name. It is set on tombstones
+/// that have no preceding delete record to name the table.
 pub const TABLE_HEADER: &str = "hw.table";
 
 /// The kind of a change event.
@@ -43,16 +43,16 @@ pub enum Operation {
     Gap,
 }
 
-/// A decoded change record. Images and texts borrow from the record's bytes.
+/// A decoded change record. Its rows and strings borrow from the record's bytes.
 #[derive(Debug)]
 pub struct ChangeEvent<'a> {
     /// The position in the source's history.
     pub hw: Hw,
-    /// The record's identity as text (rule P4).
+    /// A string that uniquely identifies the record, built from its source position (rule P4).
     pub id: String,
     /// The qualified table name, as [`Self::qualified_table`] returns it.
     pub table: Option<String>,
-    /// The columns whose values are placeholders.
+    /// The columns whose values the record lacks, because they were unchanged or unavailable.
     pub states: ColumnStates,
     /// The kind of event.
     pub operation: Operation,
@@ -64,7 +64,8 @@ pub struct ChangeEvent<'a> {
     pub key: Option<&'a [u8]>,
 }
 
-/// The members of the envelope that readers use, as unparsed JSON.
+/// The parsed value of a change record, in Debezium's format. The rows in it are kept as unparsed
+/// JSON.
 #[derive(Debug, Deserialize)]
 pub struct Envelope<'a> {
     #[serde(borrow)]
@@ -86,7 +87,8 @@ pub struct Envelope<'a> {
     /// The structured form of a DDL event. [`ChangeEvent::schema_change`] parses it.
     #[serde(borrow, default)]
     pub schema_change: Option<&'a RawValue>,
-    /// The source position of a snapshot, on its begin and end marks.
+    /// The snapshot's position in the database's log. Only `snapshot_begin` and `snapshot_end`
+    /// records have it.
     #[serde(borrow, default)]
     pub point: Option<&'a RawValue>,
     /// The error code in a gap record, which replaces a row that could not be delivered.
@@ -128,7 +130,7 @@ impl Source<'_> {
     }
 }
 
-/// A record is not a change record.
+/// The error for a record that cannot be decoded as a change event.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the record at offset {offset} is not a trail record: {detail}")]
 pub struct DecodeError {
@@ -148,10 +150,11 @@ fn header<'a>(headers: &'a [(String, Bytes)], name: &str) -> Option<&'a [u8]> {
 }
 
 impl<'a> ChangeEvent<'a> {
-    /// Decodes a record. `offset` is used only in the error.
+    /// Decodes a change event from a record's key, value and headers. `offset` is used only in the
+    /// error.
     ///
     /// # Errors
-    /// If the `hw` header is missing, a header is unreadable, or the value is not a known envelope.
+    /// If the `hw` header is missing, a header is unreadable, or the value is not a change event.
     #[inline]
     pub fn decode(
         offset: i64,
@@ -184,9 +187,11 @@ impl<'a> ChangeEvent<'a> {
         Ok(Self { hw, id, table, states, operation, envelope, other_key, key })
     }
 
-    /// Converts `other_key`, from the header of a key change, to the bytes of a record key. Under
-    /// Debezium's defaults the header lacks the schema that record keys have, so this record's key
-    /// schema is added.
+    /// Converts the old or new key from a key-change header into the bytes that a record with that
+    /// key would have.
+    ///
+    /// With Debezium's defaults, record keys are wrapped in `{"schema":…,"payload":…}` but the
+    /// header is not. This record's key schema is then added.
     pub fn as_key<'k>(&self, other_key: &'k [u8]) -> std::borrow::Cow<'k, [u8]> {
         #[derive(serde::Deserialize)]
         struct Wrapped<'a> {
@@ -208,14 +213,17 @@ impl<'a> ChangeEvent<'a> {
         }
     }
 
-    /// Returns the connector's `topic.prefix`, which names its schema topic.
+    /// Returns the `topic.prefix` of the connector that wrote the record. The name of the
+    /// connector's schema topic is derived from it.
     #[inline]
     pub fn server(&self) -> Option<&str> {
         self.envelope.source.name.as_deref()
     }
 
-    /// Returns `schema.table`, or `database.table` if the source has no schemas, after the name of
-    /// the pluggable database if there is one. Returns `None` for an event without a table.
+    /// Returns the event's table as `schema.table`, or `None` if the event has no table.
+    ///
+    /// For a source without schemas, the name is `database.table`. The name of an Oracle pluggable
+    /// database, if any, comes first.
     #[inline]
     pub fn qualified_table(&self) -> Option<&str> {
         self.table.as_deref()
@@ -228,14 +236,15 @@ impl<'a> ChangeEvent<'a> {
         [db, schema, table].map(|part| part.as_deref().filter(|part| !part.is_empty()))
     }
 
-    /// Returns whether the column's new value is unchanged or unavailable.
+    /// Returns true if the event does not carry the column's new value, because the value was
+    /// unchanged or unavailable.
     #[inline]
     pub fn lacks(&self, column: &str) -> bool {
         self.states.unchanged.iter().chain(&self.states.unavailable).any(|name| name == column)
     }
 
-    /// Returns the table name and version that identify the description of the event's row images.
-    /// Returns `None` for a tombstone or an event without row images.
+    /// Returns the table name and schema version with which to look up the event's columns in the
+    /// schema topic. Returns `None` for a tombstone or an event without rows.
     #[inline]
     pub fn table_key(&self) -> Option<(&str, u32)> {
         let has_image = self.envelope.before.is_some() || self.envelope.after.is_some();
@@ -245,11 +254,13 @@ impl<'a> ChangeEvent<'a> {
         Some((self.qualified_table()?, version))
     }
 
-    /// Returns the structured form of a DDL event. Records from release 0.2.0 have none, and neither
-    /// have statements that leave the table's description as it is.
+    /// Parses the `schema_change` field of a DDL event.
+    ///
+    /// Returns `None` if the record was written by release 0.2.0, or if the statement changed
+    /// nothing in the table's description.
     ///
     /// # Errors
-    /// If the member is not a schema change.
+    /// If the field is not a valid `SchemaChange`.
     pub fn schema_change(&self) -> Result<Option<SchemaChange>, serde_json::Error> {
         self.envelope.schema_change.map(|json| serde_json::from_str(json.get())).transpose()
     }
@@ -294,8 +305,8 @@ fn content<'a>(
 }
 
 impl<'a> Envelope<'a> {
-    /// Returns the envelope of a row change, in which the fields for snapshot marks, DDL and gaps
-    /// are unset.
+    /// Builds the envelope of an insert, update or delete. All fields that only other kinds of
+    /// event use are left empty.
     pub(super) const fn of_row(
         op: &'a str,
         source: Source<'a>,
@@ -334,7 +345,8 @@ pub fn key_columns(key: &[u8]) -> Option<&RawValue> {
     columns.get().starts_with('{').then_some(columns)
 }
 
-/// Parses `op`: Debezium's letters and Highwater's additions.
+/// Parses the `op` field of a change event, such as `c` or `snapshot_begin`. Returns `None` for an
+/// unknown value.
 fn operation(op: &str) -> Option<Operation> {
     Some(match op {
         "c" => Operation::Insert,
@@ -350,8 +362,8 @@ fn operation(op: &str) -> Option<Operation> {
     })
 }
 
-/// Deserializes null as false. A converter writes every field of the envelope, with null for those
-/// that a row does not have.
+/// Deserializes a boolean, reading null as false. Converters write null for fields that do not
+/// apply to an event.
 fn false_if_null<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or(false))
 }

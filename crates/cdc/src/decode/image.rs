@@ -47,6 +47,6 @@ impl<'de> Visitor<'de> for Columns {
     }
 }
 
-/// A name, borrowed unless it contains an escape.
+/// A column or table name, which borrows from the JSON input unless it contains an escape sequence.
 #[derive(Deserialize)]
 pub(super) struct Name<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);

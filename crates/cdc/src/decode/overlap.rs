@@ -6,12 +6,12 @@ use std::sync::Arc;
 use highwater_connector::Hw;
 use sha2::{Digest, Sha256};
 
-/// The identities of the records that an unordered source may still repeat. Clones share memory
-/// until one of them changes.
+/// A set of recently seen records, used to detect duplicates from a source whose changes have no
+/// total order. Clones share memory until one is modified.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Overlap(Arc<BTreeSet<(i64, [u8; 16])>>);
 
-/// Returns the commit time and a hash of the identity, which includes the generation.
+/// Returns the key under which a record is remembered: its commit time and a hash of its unique id.
 fn key(hw: &Hw) -> (i64, [u8; 16]) {
     let hash = Sha256::digest(hw.record_id_text());
     (hw.commit_time_us.unwrap_or_default(), std::array::from_fn(|at| hash[at]))
@@ -27,7 +27,8 @@ impl Overlap {
         self.0.contains(&key(hw))
     }
 
-    /// Remembers a record, and forgets those committed before `from` ([`Hw::repeats_from_us`]).
+    /// Remembers a record. Also forgets the records committed before `from`, the earliest commit
+    /// time that the source may still send again ([`Hw::repeats_from_us`]).
     pub fn insert(&mut self, hw: &Hw, from: i64) {
         let keys = Arc::make_mut(&mut self.0);
         while keys.first().is_some_and(|(time, _)| *time < from) {

@@ -6,10 +6,12 @@ use super::datum::{Datum, debezium, double};
 use super::modes::ValueModes;
 use crate::schema::LogicalType;
 
-/// The flag in the type of an extended WKB value that says that an SRID follows.
+/// The bit in an extended WKB geometry's type field that is set if a spatial reference id (SRID)
+/// follows.
 const HAS_SRID: u32 = 0x2000_0000;
 
-/// Converts a value of a composite type. Returns `None` if Debezium's form cannot hold it.
+/// Converts the text of an array, hstore, geometry or vector to Debezium's representation. Returns
+/// `None` if it cannot be represented.
 pub(super) fn parse(kind: &LogicalType, modes: &ValueModes, text: &str) -> Option<Datum<'static>> {
     match kind {
         LogicalType::Array(element) => {

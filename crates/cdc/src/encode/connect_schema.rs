@@ -11,7 +11,8 @@ use crate::schema::{ColumnSchema, ConnectSchemas, Conversion, Key, LogicalType, 
 const SNAPSHOT_MARKS: &str =
     "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
 
-/// Returns the JSON primitive of a type's values, as table descriptions name it.
+/// Returns the JSON type that table descriptions list for a column of type `kind`: `boolean`,
+/// `number` or `string`.
 pub fn json_type(kind: &LogicalType, modes: Option<&ValueModes>) -> &'static str {
     match type_schema(kind, modes).kind() {
         Type::Boolean => "boolean",
@@ -20,7 +21,7 @@ pub fn json_type(kind: &LogicalType, modes: Option<&ValueModes>) -> &'static str
     }
 }
 
-/// Returns the schema of a required value of this type.
+/// Returns the non-optional Kafka Connect schema for a column of type `kind`.
 pub(super) fn type_schema(kind: &LogicalType, modes: Option<&ValueModes>) -> Schema {
     use LogicalType as T;
     let modes = match (kind, modes) {
@@ -220,7 +221,8 @@ impl Format {
         ConnectSchemas { key: named(key, &name("Key"), None), row, source, transaction, envelope }
     }
 
-    /// Returns the schemas of the key, the `message` block and the value of a logical decoding message.
+    /// Returns three schemas for a PostgreSQL logical decoding message: the record key, the nested
+    /// `message` struct and the record value.
     pub(super) fn message_schemas(&self, table: &TableSchema) -> [Schema; 3] {
         let own = |fields: &[(&str, Schema)], noun: &str| {
             let name = format!("connector.{}.{noun}", self.connector);

@@ -1,4 +1,5 @@
-//! Converts a cell to the primitive that its column's type and the value modes call for.
+//! Converts column values to their output representation, according to the column's type and
+//! settings such as `decimal.handling.mode`.
 
 use std::borrow::Cow;
 
@@ -21,7 +22,7 @@ use crate::schema::{ColumnSchema, Conversion, LogicalType};
 pub(super) enum Datum<'a> {
     Null,
     Boolean(bool),
-    /// A number in the source's own digits.
+    /// A number, kept as the exact text that the database sent.
     Digits(&'a str),
     Integer(i128),
     Float32(f32),
@@ -40,8 +41,8 @@ pub(super) enum Datum<'a> {
 }
 
 impl Datum<'_> {
-    /// Returns a copy that borrows nothing, for use as an array item. Returns `None` for `Digits`
-    /// that are not an integer.
+    /// Converts the value to one that owns its data, so that it can be stored in an array. Returns
+    /// `None` for a `Digits` value that is not an integer.
     pub(super) fn into_owned(self) -> Option<Datum<'static>> {
         let all = |items: Vec<Self>| items.into_iter().map(Self::into_owned).collect::<Option<_>>();
         Some(match self {
@@ -89,8 +90,8 @@ fn masked<'a>(mask: &'a Mask, datum: Datum<'a>) -> Datum<'a> {
 }
 
 impl Format {
-    /// Converts a cell of a row image, and adds the column to `states` if its value is unchanged or
-    /// unavailable.
+    /// Converts a column value for output, and applies the column's mask. An unchanged or
+    /// unavailable column is added to `states`.
     ///
     /// Returns `None` if the column is omitted from the record. With `has_schema`, a required
     /// column is never omitted: it gets its default or its type's zero value.
@@ -119,7 +120,8 @@ impl Format {
         Ok(substitute.or_else(|| is_required.then(filler)))
     }
 
-    /// Converts a cell. Returns `None` if it has no value.
+    /// Converts a column value to its output representation. Returns `None` if the cell is absent,
+    /// unchanged or unavailable.
     #[inline]
     pub(super) fn value<'a>(
         &self,
@@ -150,9 +152,11 @@ impl Format {
         default.filter(|datum| !matches!(datum, Datum::VariableDecimal(..) | Datum::Struct(_)))
     }
 
-    /// Returns the placeholder `text` as a value of the column's type. If the type has no
-    /// placeholder, returns null for an optional column and the type's zero value for a required
-    /// one.
+    /// Returns the value to write for a column whose real value is missing: the placeholder `text`,
+    /// converted to the column's type.
+    ///
+    /// If the type cannot represent the placeholder, the result is null for an optional column and
+    /// the type's zero value for a required one.
     fn substitute<'a>(&self, column: &ColumnSchema, text: &'a str) -> Datum<'a> {
         let kind = &column.logical_type;
         match self.placeholder(kind, text) {
@@ -299,7 +303,8 @@ fn converted<'a>(conversion: &Conversion, text: &'a str) -> Option<Datum<'a>> {
     })
 }
 
-/// Converts dates and times, and leaves every other type as text.
+/// Converts the text of a date or time value to the representation `unit`. Values of other types
+/// are returned as text.
 fn time<'a>(kind: &LogicalType, unit: TimeUnit, text: &'a str) -> Option<Datum<'a>> {
     use LogicalType as T;
     let counted = |micros: i128| {
@@ -386,7 +391,7 @@ pub(super) fn binary(bytes: Cow<'_, [u8]>, mode: BinaryMode) -> Datum<'_> {
     Datum::Text(text.into())
 }
 
-/// Packs `000100000001` into bytes, the lowest bit first, without trailing zero bytes.
+/// Packs a bit string such as `0101` into little-endian bytes, without trailing zero bytes.
 fn bits(text: &str) -> Vec<u8> {
     let byte = |digits: &[u8]| digits.iter().fold(0, |byte, it| byte << 1 | u8::from(*it == b'1'));
     text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()

@@ -1,10 +1,12 @@
-//! Builds the gap record that replaces a change which is already encoded (rule R5).
+//! Turns an already encoded change record into a gap record, which tells consumers that the change
+//! was skipped (rule R5).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-/// The envelope of a row change or a TRUNCATE, without its images.
+/// An encoded row change or TRUNCATE, parsed without its rows. It is used to build the record that
+/// reports the change as skipped.
 #[derive(Debug)]
 pub struct EncodedChange<'a> {
     schema: Option<&'a RawValue>,
@@ -55,7 +57,8 @@ impl<'a> EncodedChange<'a> {
         self.envelope.op == "t"
     }
 
-    /// Returns the value of the gap record. `what` must not quote column values.
+    /// Returns the value of a gap record, which reports that this change was skipped. `code` is the
+    /// error code. `what` is the reason, and must not quote column values.
     pub fn gap(&self, code: &str, what: &str) -> Bytes {
         let payload = Envelope { op: "gap", code, what, ..self.envelope };
         let json = match self.schema {

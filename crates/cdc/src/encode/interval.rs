@@ -2,11 +2,13 @@
 
 use super::temporal::seconds;
 
-/// Microseconds of 30.4375 days, Debezium's month (`MicroDuration.DAYS_PER_MONTH_AVG`).
+/// The length of a month in microseconds. Debezium counts 30.4375 days
+/// (`MicroDuration.DAYS_PER_MONTH_AVG`).
 const MONTH: i128 = 2_629_800_000_000;
 const DAY: i128 = 86_400_000_000;
 
-/// The parts of an interval; a part may have any sign.
+/// An SQL interval, split into years, months, days and time. Each part can be negative
+/// independently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Interval {
     years: i128,
@@ -17,7 +19,7 @@ pub(super) struct Interval {
 }
 
 impl Interval {
-    /// Reads `1 year 2 mons 3 days 04:05:06.789`.
+    /// Parses an interval such as `1 year 2 mons 3 days 04:05:06.789`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut interval = Self::default();
         let mut words = text.split(' ');

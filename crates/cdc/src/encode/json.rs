@@ -13,16 +13,17 @@ use super::{Encoder, Format};
 use crate::change::{Cell, Change, FieldWriter, Op, Row, Scratch, SourceFields};
 use crate::schema::{JsonLayout, Key, TableSchema};
 
-/// Encodes changes as JSON without building a tree.
+/// Encodes changes by writing JSON text directly into a reused buffer.
 #[derive(Debug)]
 pub struct JsonEncoder {
     format: Format,
     json: Json,
     scratch: Scratch,
-    /// The members of `source` that are the same for the whole connector.
+    /// The start of the `source` block as JSON text: the version, connector and name, which are the
+    /// same in every record.
     source_head: String,
-    /// The byte range of each column's member in the before image; empty if the image lacks the
-    /// column.
+    /// The byte range of each column in the JSON already written for the old row, so that unchanged
+    /// values can be copied. A missing column has an empty range.
     before: Vec<Range<usize>>,
 }
 
@@ -50,7 +51,7 @@ impl JsonEncoder {
         Ok(self.json.finish())
     }
 
-    /// Returns an encoded key without its schema.
+    /// Strips the `{"schema":…,"payload":…}` wrapper from an encoded record key, if it has one.
     pub(crate) fn payload(&self, table: &TableSchema, key: &Bytes) -> Bytes {
         match self.format.layout(table).prefixes[0].len() {
             0 => key.clone(),
@@ -231,8 +232,8 @@ impl Encoder for JsonEncoder {
 }
 
 impl Format {
-    /// Returns a JSON writer. Under value modes it escapes strings as Kafka Connect's converter
-    /// does.
+    /// Returns a JSON writer. If Debezium's value formats are configured, it escapes strings as
+    /// Kafka Connect's `JsonConverter` does.
     fn writer(&self) -> Json {
         if self.modes.is_some() { Json::java() } else { Json::default() }
     }
@@ -308,7 +309,8 @@ fn member(json: &mut Json, name: &'static str) {
     json.raw("\":");
 }
 
-/// Writes the value of `ts_ms`, and then `ts_us` and `ts_ns` if `is_precise`.
+/// Writes `time_us` in milliseconds as the value of `ts_ms`. If `is_precise` is true, also writes
+/// the `ts_us` and `ts_ns` members.
 fn times(json: &mut Json, time_us: i64, is_precise: bool) {
     json.int(time_us.div_euclid(1_000).into());
     if is_precise {

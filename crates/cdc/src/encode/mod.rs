@@ -35,11 +35,13 @@ pub struct Format {
     pub connector: &'static str,
     /// The envelope's `source.name`: the connector's topic prefix.
     pub server: String,
-    /// The optional fields that the source's [`SourceFields`] write.
+    /// The names and types of the database-specific fields in a change event's `source` block.
+    /// [`SourceFields`] writes their values.
     pub source_fields: &'static [(&'static str, Type)],
     /// The text that replaces an unchanged or unavailable value. `None` leaves the column out.
     pub placeholder: Option<String>,
-    /// Debezium's value modes. `None` keeps each value as the source's text.
+    /// The configured Debezium formats for decimals, times and other values. `None` keeps each
+    /// value as the database's text.
     pub modes: Option<ValueModes>,
 }
 
@@ -60,10 +62,11 @@ pub trait Encoder {
         row_id: Option<&str>,
     ) -> Result<Option<Self::Output>, R::Error>;
 
-    /// Encodes the envelope of a change, and lists in `states` the columns that have no value.
+    /// Encodes a change as a record value in Debezium's format. Columns whose values are unchanged
+    /// or unavailable are added to `states`.
     ///
     /// # Errors
-    /// When a cell cannot be read or represented.
+    /// When a column value cannot be read or represented.
     fn value<R: Row, S: SourceFields>(
         &mut self,
         change: &Change<'_, R, S>,

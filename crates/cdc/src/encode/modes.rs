@@ -1,20 +1,24 @@
-//! Debezium's value modes, for a pipeline that is taken over from it (rule R6).
+//! Debezium's value format settings, such as `decimal.handling.mode`, for pipelines migrated from
+//! Debezium (rule R6).
 //!
-//! Without modes a value is the source's own text (rule R1). With them, keys and values are what
-//! Kafka Connect's `JsonConverter` writes for Debezium's records.
+//! Without these settings, a value is the database's own text (rule R1). With them, keys and values
+//! are what Kafka Connect's `JsonConverter` writes for Debezium's records.
 
 use highwater_connector::Config;
 
 use crate::schema::LogicalType;
 
-/// The class name of the JSON converter, whose output sources can encode directly. In the
-/// configuration that a source sees, the worker replaces every converter's name with this one.
+/// The class name of Kafka Connect's JSON converter, whose output format sources can write
+/// directly.
+///
+/// Before the worker passes a configuration to a source, it replaces every converter's class name
+/// with this one.
 pub const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 
 /// The representation of decimal values, selected by `decimal.handling.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DecimalMode {
-    /// Connect's Decimal: the unscaled number's bytes.
+    /// Decimals use Kafka Connect's `Decimal` type, which stores the unscaled integer as bytes.
     #[default]
     Precise,
     /// The decimal's digits as a string.
@@ -33,7 +37,7 @@ pub enum TimeMode {
     AdaptiveMicros,
     /// Kafka Connect's own date and time types, which have at most millisecond precision.
     Connect,
-    /// ISO 8601 in UTC.
+    /// Dates and times are ISO 8601 strings in UTC.
     Iso,
     /// Times and timestamps are in microseconds.
     Micros,
@@ -44,10 +48,10 @@ pub enum TimeMode {
 /// The representation of binary values, selected by `binary.handling.mode`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum BinaryMode {
-    /// Bytes, which JSON shows as base64.
+    /// Binary values are raw bytes, which JSON encodes as base64.
     #[default]
     Bytes,
-    /// A base64 text.
+    /// Binary values are base64 strings.
     Base64,
     /// Base64 text in the URL-safe alphabet.
     Base64Url,
@@ -74,12 +78,14 @@ pub enum NameMode {
     None,
     /// A character that Avro rejects becomes `_`.
     Avro,
-    /// A character that Avro rejects, and `_`, becomes `_u` and four hexadecimal digits.
+    /// Underscores and characters that Avro rejects are replaced with `_u` and four hexadecimal
+    /// digits.
     AvroUnicode,
 }
 
 impl NameMode {
-    /// Adjusts a name. The dots of a qualified name are kept.
+    /// Replaces the characters in `name` that Avro rejects, according to this mode. Dots are kept
+    /// if `is_qualified` is true.
     pub(crate) fn adjust(self, name: &str, is_qualified: bool) -> String {
         let (mut adjusted, mut is_first) = (String::with_capacity(name.len()), true);
         for letter in name.chars() {
@@ -118,7 +124,7 @@ pub(super) enum TimeUnit {
     Millis,
     Micros,
     Nanos,
-    /// Connect's own types: days and milliseconds.
+    /// Kafka Connect's own types, which count days for dates and milliseconds for times.
     Connect,
     /// ISO 8601 text.
     Iso,
@@ -141,8 +147,8 @@ pub struct ValueModes {
     pub value_schema: bool,
 }
 
-/// The keys that a pipeline taken over from Debezium must set, each with Debezium's or Connect's
-/// default.
+/// The settings that must all be present when a converter is configured, each with its default in
+/// Debezium or Kafka Connect.
 const REQUIRED_FORMAT_KEYS: [(&str, &str); 5] = [
     ("key.converter", JSON_CONVERTER),
     ("value.converter", JSON_CONVERTER),
@@ -151,8 +157,10 @@ const REQUIRED_FORMAT_KEYS: [(&str, &str); 5] = [
     ("binary.handling.mode", "bytes"),
 ];
 
-/// Each value mode key with the only value that it accepts when no converter is configured. Column
-/// values are then delivered as the database's text.
+/// The format settings, such as `decimal.handling.mode`, each with the only value allowed when no
+/// converter is configured.
+///
+/// Without a converter, column values are delivered as the database's text.
 const TEXT: [(&str, &str); 6] = [
     ("schema.name.adjustment.mode", "none"),
     ("field.name.adjustment.mode", "none"),
@@ -163,10 +171,12 @@ const TEXT: [(&str, &str); 6] = [
 ];
 
 impl ValueModes {
-    /// Reads the modes from Debezium's keys. Returns `None` if no converter is named.
+    /// Reads `decimal.handling.mode` and the other format settings. Returns `None` if neither
+    /// `key.converter` nor `value.converter` is set.
     ///
     /// # Errors
-    /// When only some modes are set, or they are set on a trail.
+    /// When only some of the required settings are present, or the connector does not use one topic
+    /// per table.
     pub fn read(config: &Config, is_per_table: bool) -> Result<Option<Self>, String> {
         let converters = ["key.converter", "value.converter"];
         if converters.iter().all(|key| config.text(key).is_empty()) {
@@ -192,7 +202,8 @@ impl ValueModes {
         Ok(Some(Self::of(config)))
     }
 
-    /// Returns true if values of this type have Debezium's form. Others stay the source's text.
+    /// Returns true if values of this type are converted to Debezium's representation. Values of
+    /// other types are delivered as the database's text.
     pub fn covers(&self, kind: &LogicalType) -> bool {
         match kind {
             LogicalType::Other => false,

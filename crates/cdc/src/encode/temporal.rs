@@ -1,10 +1,10 @@
 //! Parses SQL dates and times, and formats them as the ISO 8601 text that Debezium writes.
 
-/// Microseconds of a day.
+/// The number of microseconds in a day.
 pub(super) const DAY: i128 = 86_400_000_000;
 
-/// The JDBC driver's value for `infinity` (`PGStatement.DATE_POSITIVE_INFINITY`), interpreted as
-/// microseconds as in Debezium.
+/// The number that Debezium writes for the timestamp `infinity`. It is the JDBC driver's
+/// `PGStatement.DATE_POSITIVE_INFINITY`, read as microseconds.
 const INFINITY: i128 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i128 = -9_223_372_036_832_400_000;
 
@@ -80,7 +80,8 @@ pub(super) fn iso_date(days: i128) -> String {
     format!("{year}-{month:02}-{day:02}")
 }
 
-/// Formats a time of day as ISO 8601, with `digits` fraction digits or else without trailing zeros.
+/// Formats a time of day as ISO 8601. `digits` is the number of fractional digits. If it is `None`,
+/// trailing zeros are dropped.
 pub(super) fn iso_time(micros: i128, digits: Option<usize>) -> String {
     let micros = micros.rem_euclid(DAY);
     let (whole, fraction) = (micros / 1_000_000, micros % 1_000_000);

@@ -1,4 +1,5 @@
-//! The values path: builds keys and envelopes as Connect values, for transforms and converters.
+//! Encodes record keys and values as Kafka Connect values, for connectors that use transforms or
+//! converters.
 
 use highwater_connector::ColumnStates;
 use highwater_data::{Logical, Schema, SchemaAndValue, Struct, Type, Value};
@@ -37,7 +38,8 @@ impl ValuesEncoder {
         Ok(image.finish()?)
     }
 
-    /// Encodes a logical decoding message as its key and value. `change` gives its source block.
+    /// Encodes a PostgreSQL logical decoding message as a record key and value. The value's
+    /// `source` block is taken from `change`.
     pub(crate) fn message<R, S: SourceFields>(
         &self,
         change: &Change<'_, R, S>,
@@ -60,7 +62,7 @@ impl ValuesEncoder {
         ])
     }
 
-    /// Encodes a statement for the schema change topic as its key and value.
+    /// Encodes a DDL statement as the key and value of a record in Debezium's schema change topic.
     pub(crate) fn schema_change<R, S: SourceFields>(
         &self,
         change: &Change<'_, R, S>,
@@ -167,7 +169,8 @@ impl Encoder for ValuesEncoder {
     }
 }
 
-/// Fills a struct, and remembers the first field that does not fit.
+/// Builds a Kafka Connect struct. It keeps the error for the first value that does not match its
+/// field's schema.
 struct Builder(Result<Struct, ValueError>);
 
 impl Builder {
@@ -175,7 +178,8 @@ impl Builder {
         Self(Struct::new(schema).ok_or_else(|| ValueError::SchemaMismatch(String::new())))
     }
 
-    /// Sets a field. `None` is a value that could not be converted.
+    /// Sets the field `name`. A `value` of `None` means that conversion failed, and is recorded as
+    /// an error.
     fn put(&mut self, name: &str, value: Option<Value>) {
         if let Ok(row) = &mut self.0
             && value.is_none_or(|value| row.put(name, value).is_err())

@@ -1,13 +1,14 @@
-//! Recognizes the work tables of online rebuild tools.
+//! Recognizes the temporary work tables of online schema change tools, such as gh-ost and
+//! `pg_repack`.
 //!
-//! A work table holds another table's rows under a name that no column rule matches (rule R10). A
-//! source therefore captures one only if the include list spells out its name.
+//! A work table holds another table's rows under a name that no exclusion or mask matches (rule
+//! R10). A source therefore captures one only if the include list has its exact name.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// Maximum number of work tables that a notice lists by name.
+/// The maximum number of work tables that the status message lists by name.
 const NAMED: usize = 10;
 
 /// A database system. It determines which online rebuild tools' table names are recognized.
@@ -25,7 +26,8 @@ struct Convention {
     tool: &'static str,
     /// The schema that the tool works in, if it has its own.
     schema: Option<&'static str>,
-    /// Matches the whole table name. A capture group is [`WorkTable::original`].
+    /// A regular expression for the whole name of a work table. Its capture group, if any,
+    /// identifies the table being rebuilt ([`WorkTable::original`]).
     pattern: &'static str,
 }
 
@@ -73,7 +75,8 @@ static PATTERNS: LazyLock<Vec<(&Convention, Regex)>> = LazyLock::new(|| {
     CONVENTIONS.iter().filter_map(compile).collect()
 });
 
-/// A table whose name follows the convention of an online rebuild tool.
+/// A temporary table of an online schema change tool, such as gh-ost or `pg_repack`, recognized by
+/// its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WorkTable<'a> {
     /// The tool's name, for messages.
@@ -87,7 +90,8 @@ pub struct WorkTable<'a> {
 }
 
 impl<'a> WorkTable<'a> {
-    /// Recognizes a work table by its name. Case matters, because each tool has one spelling.
+    /// Returns the work table if `schema.table` is named like the temporary table of a known schema
+    /// change tool. The match is case-sensitive.
     pub fn recognize(engine: Engine, schema: &str, table: &'a str) -> Option<Self> {
         let applies = |convention: &Convention| {
             convention.engine == engine && convention.schema.is_none_or(|own| own == schema)
@@ -101,7 +105,8 @@ impl<'a> WorkTable<'a> {
     }
 }
 
-/// Returns the status sentence that lists the work tables that were left out, if there are any.
+/// Builds the status message that lists the temporary tables of schema change tools that are not
+/// captured. Returns `None` if `names` is empty.
 pub fn work_table_notice(names: impl IntoIterator<Item = impl ToString>) -> Option<String> {
     let mut names = names.into_iter();
     let named: Vec<String> = names.by_ref().take(NAMED).map(|name| name.to_string()).collect();

@@ -14,7 +14,7 @@ pub use topics::{TopicError, TopicRegistry, TopicRule};
 /// The way in which change records are assigned to topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Route {
-    /// All tables share one partition, in commit order.
+    /// The changes of all tables go to one single-partition topic, in commit order.
     Trail,
     /// Each table has its own topic, partitioned by key.
     PerTable {
@@ -30,20 +30,22 @@ pub struct Message<T> {
     pub key: Option<T>,
     /// The record value, or `None` for a tombstone.
     pub value: Option<T>,
-    /// The columns that have no value.
+    /// The columns whose values the record lacks, because they were unchanged or unavailable.
     pub states: ColumnStates,
     /// For a key change, the new key on the delete record and its tombstone, or the old key on the
     /// create record.
     pub other_key: Option<T>,
 }
 
-/// The records of one change, by part number: the change itself, the tombstone of a delete, and
-/// the create that completes a key change.
+/// The up to three records that one change produces, in order: the change itself, a tombstone after
+/// a delete, and the insert under the new key if the key changed.
 pub type Parts<T> = [Option<Message<T>>; 3];
 
 impl Route {
-    /// Returns true for [`Route::PerTable`]. Such topics carry only rows and TRUNCATE, as
-    /// Debezium's consumers expect: sources leave out DDL and snapshot marks.
+    /// Returns true if each table has its own topic.
+    ///
+    /// Debezium's consumers expect only row changes and TRUNCATE on such topics, so sources write
+    /// no DDL or snapshot begin and end records there.
     pub const fn is_per_table(self) -> bool {
         matches!(self, Self::PerTable { .. })
     }

@@ -22,16 +22,17 @@ pub struct RecordFactory {
     pub encoder: JsonEncoder,
     /// The distribution of changes over topics.
     pub route: Route,
-    /// The generation of this run (rule P4).
+    /// The source generation, which is written to each record. Consumers compare positions only
+    /// within one generation (rule P4).
     pub generation: Generation,
     values: ValuesEncoder,
     path: RecordPath,
     has_debezium_defaults: bool,
-    /// Two flags, for the key and the value: whether JSON records that are not changes, such as
-    /// heartbeats, include a schema.
+    /// Whether the key (index 0) and the value (index 1) of heartbeats and similar JSON records
+    /// include their schema.
     has_schemas: [bool; 2],
-    /// The `__debezium.context` headers, as bytes for directly encoded records and as Connect
-    /// headers for converted records.
+    /// The `__debezium.context` headers in two forms: as bytes for records written directly as
+    /// JSON, and as Connect headers for records that go through converters.
     context: (Vec<(&'static str, Bytes)>, Vec<Header>),
 }
 
@@ -65,14 +66,17 @@ impl RecordFactory {
         }
     }
 
-    /// Appends the records of a change to `out`.
+    /// Encodes a change, and appends its records to `out`.
     ///
-    /// `position` returns each record's restart position. Its argument is true for the change's
-    /// last record; until that one is durable, a restart must deliver the whole change again.
-    /// Snapshot records are transaction boundaries; the caller marks those of transactions.
+    /// `position` returns the position from which to restart after each record. Its argument is
+    /// true for the change's last record. Until that record is durable, a restart must deliver the
+    /// whole change again.
+    ///
+    /// Snapshot records are marked as transaction boundaries. For other changes, the caller marks
+    /// the boundaries.
     ///
     /// # Errors
-    /// When a cell cannot be read or represented. Nothing is appended then.
+    /// When a column value cannot be read or represented. Nothing is appended then.
     pub fn records<R: Row, S: SourceFields>(
         &mut self,
         change: &Change<'_, R, S>,
@@ -136,7 +140,8 @@ impl RecordFactory {
         Ok(())
     }
 
-    /// Returns a record of a change that has no key, value or headers yet.
+    /// Builds a record with the change's topic and position. The caller fills in the key, value and
+    /// headers.
     #[inline(always)]
     fn empty<R, S>(
         &self,
@@ -173,7 +178,8 @@ impl RecordFactory {
         }
     }
 
-    /// Returns the record of a logical decoding message. `change` gives its topic and its origin.
+    /// Builds the record for a PostgreSQL logical decoding message, given as its prefix and
+    /// content. The topic and log position are taken from `change`.
     ///
     /// # Errors
     /// When the source's fields do not fit their schema.
@@ -232,7 +238,8 @@ impl RecordFactory {
     }
 }
 
-/// Returns a record that is not a change, for a topic of one partition.
+/// Builds a record for partition 0 of `topic` from an already encoded key and value. It is used for
+/// metadata, such as table descriptions and connector state.
 pub fn plain_record(
     topic: &Arc<str>,
     key: Bytes,

@@ -8,12 +8,15 @@ use crate::schema::SchemaHistory;
 /// The longest topic name that Kafka accepts.
 const MAX_NAME_BYTES: usize = 249;
 
-/// A source's rule for topic names. A character that Kafka rejects becomes `_`.
+/// The rule by which a table's topic name is made valid for Kafka, and whether tables may share a
+/// topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TopicRule {
-    /// Debezium's rule: one `_` for each UTF-16 unit, and no two tables share a topic.
+    /// Each invalid character becomes one `_` per UTF-16 code unit, as in Debezium. Two tables may
+    /// not share a topic.
     Debezium,
-    /// One `_` for each character. Tables share a topic if a template gives them the same name.
+    /// Each invalid character becomes one `_`. Tables may share a topic if the configured name
+    /// template gives them the same name.
     Template,
 }
 
@@ -26,14 +29,15 @@ pub struct TopicError {
     reason: String,
 }
 
-/// The per-table topics of one connector.
+/// Assigns a topic to each of a connector's tables, and detects tables whose topic names collide.
 #[derive(Clone, Debug)]
 pub struct TopicRegistry {
     rule: TopicRule,
     /// Whether names are escaped as in Debezium's Unicode naming strategies.
     escapes: bool,
     reserved: Vec<Arc<str>>,
-    /// For each topic, its tables and the name that each asked for.
+    /// For each topic, the tables that use it, as pairs of the table name and the topic name before
+    /// invalid characters were replaced.
     owners: HashMap<Arc<str>, Vec<(String, String)>>,
     /// For each topic, the tables whose records it may hold, including those that are no longer captured.
     writers: HashMap<Arc<str>, BTreeSet<String>>,
@@ -62,8 +66,8 @@ impl TopicRegistry {
         self
     }
 
-    /// Records that an earlier run may have written `table` to the topic named `wanted`. This does
-    /// not reserve the topic for that table.
+    /// Notes that an earlier run may have written records of `table` to the topic `wanted`, so that
+    /// shared topics can be detected. Other tables can still claim the topic.
     pub fn remember(&mut self, table: &str, wanted: &str) {
         let topic = self.valid_name(wanted);
         let writers = self.writers.entry(Arc::clone(&topic)).or_default();
@@ -73,8 +77,8 @@ impl TopicRegistry {
         }
     }
 
-    /// Calls [`Self::remember`] for every table in `history`, with the topic name
-    /// `prefix.schema.table`.
+    /// Notes that an earlier run may have written each table in `history` to its default topic,
+    /// `prefix.schema.table`. See [`Self::remember`].
     pub fn remember_all(&mut self, prefix: &str, history: &SchemaHistory) {
         for table in history.tables() {
             self.remember(table, &format!("{prefix}.{}", unquoted(table)));
@@ -124,7 +128,8 @@ impl TopicRegistry {
         wanted.chars().flat_map(valid).collect::<String>().into()
     }
 
-    /// Returns the topic of a table that asks for the name `wanted`.
+    /// Reserves the topic `wanted` for `table`, and returns the topic's name with invalid
+    /// characters replaced.
     ///
     /// # Errors
     /// When Kafka would reject the name, or it is reserved or belongs to another table.

@@ -1,9 +1,11 @@
-//! Computes the difference between two table descriptions by id (rule R9).
+//! Compares two versions of a table's definition, matching tables and columns by id so that renames
+//! are recognized (rule R9).
 
 use highwater_connector::{Bounds, Column, Parent, TableDescription, TableIdentity};
 use serde::{Deserialize, Serialize};
 
-/// A change of one table. It is the `schema_change` member of a `ddl` record.
+/// A structured description of a change to one table's definition. It is written as the
+/// `schema_change` field of a DDL record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SchemaChange {
     /// The table's qualified name after the change.
@@ -11,7 +13,7 @@ pub struct SchemaChange {
     /// The table's id.
     #[serde(default)]
     pub table_id: Option<String>,
-    /// The version of the description that the change leads to.
+    /// The table's schema version after the change.
     pub version: u32,
     /// The delivered columns after the change. For a dropped table, its last columns.
     pub columns: Vec<Column>,
@@ -22,11 +24,11 @@ pub struct SchemaChange {
     /// For a dropped table, whether another table has already taken its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_displaced: bool,
-    /// The ids of the columns that were delivered under the table's earlier name, and that a rule
-    /// hides under its new name. A consumer should discard the values that it has of them.
+    /// The ids of columns that are excluded or masked now that the table is renamed, but were
+    /// delivered before. Consumers should delete the values that they stored for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exposed_columns: Vec<String>,
-    /// The differences, in the order of the variants of [`SchemaAction`].
+    /// The individual changes, sorted in the order in which [`SchemaAction`] declares its variants.
     pub actions: Vec<SchemaAction>,
 }
 
@@ -35,14 +37,16 @@ pub struct SchemaChange {
 #[serde(tag = "action", rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the fields are ids, names, and values before and after")]
 pub enum SchemaAction {
-    /// The table has no earlier description.
+    /// The table was created, or the connector has seen it for the first time.
     TableCreated,
-    /// The table had another name.
+    /// The table was renamed. `from` is its previous name.
     TableRenamed { from: String },
-    /// The table took its name from another table, which has this `id`. The other table may still
-    /// exist: if two tables swap names, a later change renames it.
+    /// The table now has a name that belonged to another table, whose id is `id`.
+    ///
+    /// The other table may still exist. If two tables swap names, a later change reports its
+    /// rename.
     TableReplaced { id: Option<String> },
-    /// The table was dropped. If it was a partition, its rows have left its parents.
+    /// The table was dropped. If it was a partition, its rows are no longer in its parent tables.
     TableDropped,
     /// The table, a partition, was detached, so its rows no longer belong to these partitioned
     /// tables.
@@ -52,17 +56,18 @@ pub enum SchemaAction {
     PartitionAttached,
     /// A partitioned table that contains the table was renamed.
     ParentRenamed { id: Option<String>, from: String, to: String },
-    /// The source has proved that the column was dropped.
+    /// The column was dropped from the table.
     ColumnDropped { id: Option<String>, name: String },
-    /// Records leave the column out from here on, but it may still exist.
+    /// The column is no longer included in records, but it may still exist in the database.
     ColumnRemoved { id: Option<String>, name: String, reason: RemovalReason },
-    /// A column was renamed. All renames of one change are simultaneous, so they can be a swap.
+    /// A column was renamed. All renames in one schema change take effect at once, so two columns
+    /// can swap names.
     ColumnRenamed { id: Option<String>, from: String, to: String },
-    /// A column has another type.
+    /// A column's type changed.
     ColumnRetyped { id: Option<String>, name: String, from: String, to: String },
     /// A column began or ceased to accept NULL.
     NullabilityChanged { id: Option<String>, name: String, nullable: bool },
-    /// Records have a new column.
+    /// A column was added to the table's records.
     ColumnAdded { id: Option<String>, name: String, source_type: String },
     /// The table's key columns changed. `from` and `to` are their names before and after the
     /// change.
@@ -81,7 +86,7 @@ pub enum SchemaAction {
 pub enum RemovalReason {
     /// A column rule, such as `column.exclude.list`, excludes the column.
     Excluded,
-    /// The source cannot tell what happened to the column.
+    /// The column is missing, and the source cannot tell whether it was dropped or renamed.
     Unproven,
 }
 
@@ -123,8 +128,8 @@ impl SchemaChange {
         self.actions == [SchemaAction::TableCreated]
     }
 
-    /// Builds the table description that results from this change. The description has no source
-    /// position and no hidden columns, because the change does not carry them.
+    /// Builds the description of the table after this change. Its log position and its list of
+    /// hidden columns are left empty, because a `SchemaChange` does not include them.
     pub fn description(&self) -> TableDescription {
         let dropped = self.actions.iter().filter_map(|action| match action {
             SchemaAction::ColumnDropped { id, .. } => id.clone(),
@@ -146,8 +151,8 @@ impl SchemaChange {
     }
 }
 
-/// Returns the ids of the columns that `before` delivers unchanged, and that an exclusion or a mask
-/// hides in `after` because the table was renamed.
+/// Returns the ids of the columns that were delivered in `before`, and that are excluded or masked
+/// in `after` because a rule matches the table's new name.
 pub(crate) fn exposed_columns(before: &TableDescription, after: &TableDescription) -> Vec<String> {
     if before.table == after.table || !is_same_table(before, after) {
         return Vec::new();
@@ -211,9 +216,10 @@ fn partition_actions(before: &[Parent], after: &[Parent]) -> Vec<SchemaAction> {
         .collect()
 }
 
-/// Returns true if `old` and `new` are the same partitioned table with the same partition bounds.
-/// Unknown bounds match any, and the partition key's column names are ignored, as they may have
-/// changed.
+/// Returns true if a partition has the same parent table and the same bounds in `old` and `new`.
+///
+/// Unknown bounds are treated as equal to any bounds. The names of the partition key's columns are
+/// ignored, because they may have been renamed.
 fn is_same_place(old: &Parent, new: &Parent) -> bool {
     let is_same_parent = match (&old.id, &new.id) {
         (Some(old), Some(new)) => old == new,
@@ -299,7 +305,8 @@ fn column_actions(before: &[Column], after: &[Column]) -> Vec<SchemaAction> {
     actions
 }
 
-/// Returns the text that identifies a column's type. Some sources append the nullability to it.
+/// Returns the string used to compare a column's type between table versions. The suffix ` not
+/// null`, which some sources add, is removed.
 fn type_of(column: &Column) -> &str {
     match column.type_id.as_str() {
         "" => &column.source_type,

@@ -1,7 +1,8 @@
-//! Assigns versions to table definitions, and follows tables across renames (rules R4 and R9).
+//! Assigns versions to table definitions, and tracks tables across renames (rules R4 and R9).
 //!
-//! Reading the same history again must yield the same versions and changes. A change inside a
-//! transaction is an event, so it affects the event indexes.
+//! Reading the same part of the database's log again must yield the same versions and schema
+//! changes. A schema change inside a transaction counts as an event, so it shifts the indexes of
+//! the later events.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,11 +12,14 @@ use sha2::{Digest, Sha256};
 
 use super::difference::{SchemaAction, SchemaChange, is_same_column};
 
-/// A point in the source's history: the position text and the event index.
+/// A point in the source database's log: the position as sortable text, and the index of the event
+/// at that position.
 pub type At<'a> = (&'a str, u64);
 
-/// Derives an id for a table or column that has none in the catalog. `origin` must be unique to the
-/// object and the same in every replay, such as a position and a name.
+/// Generates an id for a table or column to which the database gives none, by hashing `origin`.
+///
+/// `origin` must be unique to the object, and the same whenever the log is read again. An example
+/// is a log position and a name.
 pub fn new_id(origin: &[&str]) -> String {
     let mut hash = Sha256::new();
     for part in origin {
@@ -30,34 +34,39 @@ pub fn new_id(origin: &[&str]) -> String {
 pub struct ObservedColumns {
     /// The columns, in the table's order.
     pub columns: Vec<Column>,
-    /// Whether the columns' `key` flags come from the database's change log. If they come from the
-    /// current catalog, a difference in them alone does not create a new table version.
+    /// Whether the columns' `key` flags are known to be correct at this log position.
+    ///
+    /// It is false if they come from the current catalog. A difference in those flags alone then
+    /// does not create a new table version.
     pub keys_certain: bool,
-    /// Whether the columns' nullability is known. If not, as when the change stream omits it, the
-    /// previous version's is kept.
+    /// Whether the columns' `nullable` flags are reliable. If false, they are copied from the
+    /// table's previous version.
     pub nulls_certain: bool,
     /// The table's id, partition parents, dropped columns and hidden columns. `SchemaHistory` fills
     /// in the `revision` field.
     pub identity: TableIdentity,
 }
 
-/// The table description that applies at one point in the source's history, and its difference from
-/// the previous one.
+/// The result of looking up a table's definition at a log position: the matching version, and what
+/// changed if that version starts there.
 #[derive(Clone, Debug)]
 pub struct Resolved {
-    /// The table version.
+    /// The table's definition at the requested log position.
     pub description: Arc<TableDescription>,
     /// Whether the description is new and must be stored.
     pub fresh: bool,
-    /// The previous description, if `description` begins at the requested point. After a rename it
-    /// has the old name.
+    /// The table's previous definition, which has the old name after a rename. It is set only if
+    /// `description` takes effect exactly at the requested log position.
     pub before: Option<Arc<TableDescription>>,
-    /// The schema change to deliver, if `description` begins at the requested point. It is `None`
-    /// for a version that only adds ids to a description from release 0.2.0.
+    /// The schema change to send to consumers. It is set only if `description` takes effect exactly
+    /// at the requested log position.
+    ///
+    /// It is `None` if the new version only adds ids to a description that release 0.2.0 stored.
     pub change: Option<SchemaChange>,
 }
 
-/// All versions of a connector's tables.
+/// All known versions of the definitions of a connector's tables, indexed by table name and by
+/// table id.
 #[derive(Clone, Debug, Default)]
 pub struct SchemaHistory {
     by_name: HashMap<String, Vec<Arc<TableDescription>>>,
@@ -67,7 +76,7 @@ pub struct SchemaHistory {
 }
 
 impl SchemaHistory {
-    /// Starts from the stored descriptions.
+    /// Builds the history from the table descriptions stored in the schema topic.
     pub fn new(stored: Vec<TableDescription>) -> Self {
         let mut tables = Self::default();
         for description in stored {
@@ -76,17 +85,19 @@ impl SchemaHistory {
         tables
     }
 
-    /// Returns true if any version is stored under this name.
+    /// Returns true if the history has any version of a table named `table`.
     pub fn knows(&self, table: &str) -> bool {
         self.by_name.contains_key(table)
     }
 
-    /// Returns the names that have a version, including those of renamed and dropped tables.
+    /// Returns every table name in the history, including former names and the names of dropped
+    /// tables.
     pub fn tables(&self) -> impl Iterator<Item = &str> {
         self.by_name.keys().map(String::as_str)
     }
 
-    /// Returns the newest version under a name, even if its table was later renamed or dropped.
+    /// Returns the newest definition stored under the name `table`, even if that table was later
+    /// renamed or dropped.
     pub fn newest(&self, table: &str) -> Option<Arc<TableDescription>> {
         self.holders(table).max_by_key(|known| known.version).cloned()
     }
@@ -96,8 +107,10 @@ impl SchemaHistory {
         self.identified(Some(id)).iter().max_by_key(|known| known.identity.revision).cloned()
     }
 
-    /// Returns the newest version of each table that is not known to be dropped, ordered by name.
-    /// A replaced table is listed under its last name until it is described as renamed or dropped.
+    /// Returns the newest definition of each table that is not known to be dropped, sorted by name.
+    ///
+    /// A table whose name another table has taken stays listed under that name until its own rename
+    /// or drop is recorded.
     pub fn current(&self) -> Vec<Arc<TableDescription>> {
         let unidentified = self.tables().filter_map(|table| self.newest(table));
         let unidentified = unidentified.filter(|known| known.identity.id.is_none());
@@ -110,8 +123,8 @@ impl SchemaHistory {
         current
     }
 
-    /// Returns the description of `table` that matches the columns `seen` at the point `at`, and
-    /// adds a new version if no stored one does.
+    /// Returns the version of `table` that has the columns `seen` at the log position `at`. If no
+    /// stored version matches, a new one is added.
     pub fn resolve(&mut self, table: &str, mut seen: ObservedColumns, at: At<'_>) -> Resolved {
         conceal_bounds(&mut seen.identity);
         let own = self.previous(table, seen.identity.id.as_deref(), at);
@@ -154,8 +167,11 @@ impl SchemaHistory {
         self.end_table(table, id, at, false)
     }
 
-    /// Records the drop of a table that an online schema change has replaced with a copy. Unlike
-    /// after [`Self::drop_table`], any new column of the copy may be one of the table's hidden columns.
+    /// Records that a table was dropped because an online schema change replaced it with a rebuilt
+    /// copy.
+    ///
+    /// Unlike after [`Self::drop_table`], any new column of the copy is then suspected of being a
+    /// renamed excluded or masked column.
     pub fn drop_rebuilt(&mut self, table: &str, id: Option<&str>, at: At<'_>) -> Option<Resolved> {
         self.end_table(table, id, at, true)
     }
@@ -190,8 +206,8 @@ impl SchemaHistory {
         self.by_id.keys().filter_map(|id| self.by_id(id))
     }
 
-    /// Returns the table's newest version that begins before `at`, under any name. Where an id is
-    /// missing, the name identifies the table.
+    /// Returns the table's definition just before the log position `at`. The table is found by
+    /// `id`, even if it had another name then. Without an id, it is found by name.
     pub fn previous(
         &self,
         table: &str,
@@ -206,13 +222,15 @@ impl SchemaHistory {
         }
     }
 
-    /// Returns the newest version under a name that begins before `at`.
+    /// Returns the last definition that was stored under the name `table` before the log position
+    /// `at`.
     pub(crate) fn named_before(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
         let below = self.holders(table).filter(|known| begins(known) < at);
         below.max_by_key(|known| (begins(known), known.version)).cloned()
     }
 
-    /// Returns the versions under a name that begin exactly at `at`.
+    /// Returns the definitions stored under the name `table` that take effect exactly at the log
+    /// position `at`.
     pub fn beginning<'a>(
         &'a self,
         table: &str,
@@ -221,8 +239,8 @@ impl SchemaHistory {
         self.named(table).iter().filter(move |known| begins(known) == at)
     }
 
-    /// Returns true if `seen` newly reports the drop of a column that an earlier table version had
-    /// and that the version `known` already lacks.
+    /// Returns true if `seen` confirms the drop of a column that had already disappeared from the
+    /// table version `known` without a recorded drop.
     fn proves_late_drop(&self, known: &TableDescription, seen: &ObservedColumns) -> bool {
         let has = |version: &TableDescription, id: &String| {
             version.columns.iter().any(|column| column.id.as_ref() == Some(id))
@@ -236,21 +254,22 @@ impl SchemaHistory {
         })
     }
 
-    /// Returns the table that consumers know under this name just before `at`.
+    /// Returns the definition of the table that had the name `table` just before the log position
+    /// `at`. Returns `None` if it had been renamed or dropped by then.
     fn occupant(&self, table: &str, at: At<'_>) -> Option<Arc<TableDescription>> {
         let last = self.named_before(table, at)?;
         let latest = in_force(self.identified(last.identity.id.as_deref()), at).unwrap_or(last);
         Some(latest).filter(|known| known.table == table && !known.identity.is_dropped)
     }
 
-    /// Returns the versions stored under the name `table`, except those that record the drop of a
-    /// table after another table took its name.
+    /// Returns the definitions stored under the name `table`. It skips the drop entries of tables
+    /// that had already lost this name to another table.
     fn holders(&self, table: &str) -> impl Iterator<Item = &Arc<TableDescription>> + use<'_> {
         self.named(table).iter().filter(|known| !known.identity.is_displaced)
     }
 
-    /// Returns true if, just before `at`, the name in `known` was last used by a table with a
-    /// different id.
+    /// Returns true if another table had taken the name of the table `known` before the log
+    /// position `at`.
     fn has_lost_name(&self, known: &TableDescription, at: At<'_>) -> bool {
         let holder = self.named_before(&known.table, at).and_then(|last| last.identity.id.clone());
         holder.is_some() && known.identity.id.is_some() && holder != known.identity.id
@@ -281,7 +300,7 @@ impl SchemaHistory {
         self.by_name.entry(description.table.clone()).or_default().push(description);
     }
 
-    /// Adds the next version under a name.
+    /// Stores the columns `seen` as a new version of `table`, and returns its description.
     fn add(
         &mut self,
         table: &str,
@@ -309,12 +328,12 @@ impl SchemaHistory {
     }
 }
 
-/// Returns the point from which a description applies.
+/// Returns the log position at which a table version takes effect.
 fn begins(description: &TableDescription) -> At<'_> {
     (&description.from_position, description.from_index)
 }
 
-/// Returns the newest of one table's versions that begins before `at`.
+/// Returns the last of a table's `versions` that took effect before the log position `at`.
 fn in_force(versions: &[Arc<TableDescription>], at: At<'_>) -> Option<Arc<TableDescription>> {
     let below = versions.iter().filter(|known| begins(known) < at);
     below.max_by_key(|known| (begins(known), known.identity.revision)).cloned()
@@ -354,8 +373,10 @@ fn conceal_bounds(identity: &mut TableIdentity) {
     }
 }
 
-/// Completes the observed columns from the previous version `before`: the key flags and nullability
-/// where they are uncertain, and the ids of dropped columns.
+/// Fills in what the source could not observe from the table's previous version, `before`.
+///
+/// It copies the key and nullability flags if they are uncertain, and adds the ids of previously
+/// dropped columns.
 fn carried(mut seen: ObservedColumns, before: Option<&TableDescription>) -> ObservedColumns {
     let Some(before) = before else { return seen };
     // A version that only ids cause must not take a key from the current catalog.

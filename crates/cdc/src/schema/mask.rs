@@ -23,24 +23,24 @@ const DIGESTS: [(&str, DigestFunction); 8] = [
 /// A rule that replaces or shortens a column's values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Mask {
-    /// Every value, and NULL, becomes this text.
+    /// Replaces every value, including NULL, with this text.
     Constant(String),
     /// A value becomes its salted hash.
     Hash(Hash),
-    /// The source has already replaced the value.
+    /// The source masks the column itself, so the encoder leaves its values unchanged.
     Applied,
     /// Text is truncated to this many UTF-16 units, and binary data to this many bytes.
     Truncate(usize),
 }
 
-/// A salted hash, in hexadecimal digits.
+/// The settings of a mask that replaces each value with its salted hash in hexadecimal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hash {
-    /// The index in [`DIGESTS`].
+    /// The hash algorithm, as an index into [`DIGESTS`].
     algorithm: usize,
     salt: String,
-    /// Whether the hash covers Java's serialization of the string, as in version 1 of Debezium's
-    /// hash mask.
+    /// Whether the string is encoded with Java object serialization before it is hashed, as version
+    /// 1 of Debezium's hash mask does.
     is_serialized: bool,
     /// The column's declared length, to which the hexadecimal hash is truncated.
     length: Option<usize>,
@@ -84,7 +84,8 @@ fn java_serialized(text: &str) -> Vec<u8> {
 }
 
 impl Mask {
-    /// Reads the mask that a configuration key names. Returns `None` for any other key.
+    /// Parses a mask from the name of a configuration key, such as `column.mask.with.8.chars`.
+    /// Returns `None` if the key does not define a mask.
     pub(crate) fn of_key(key: &str) -> Option<Result<Self, String>> {
         let length = |rest: &str, most: usize| {
             let length = rest.strip_suffix(".chars").and_then(|it| it.parse().ok());
@@ -113,7 +114,8 @@ impl Mask {
         }))
     }
 
-    /// Returns true if the mask keeps values secret, so that they must not appear anywhere.
+    /// Returns true if the mask conceals the original values, which must then not appear in any
+    /// output. Only truncation returns false.
     pub const fn hides(&self) -> bool {
         !matches!(self, Self::Truncate(_))
     }

@@ -19,13 +19,14 @@ pub use statement::Dialect;
 pub use table::{ColumnSchema, Key, LogicalType, TableSchema};
 pub(crate) use table::{ConnectSchemas, JsonLayout};
 
-/// The configuration key that declares that a trail's consumers track tables by id.
+/// The name of the setting that declares that all consumers identify tables by id instead of by
+/// name.
 ///
 /// If it is set, the source takes no new snapshot after a table is renamed, or after a partition
 /// with known bounds is removed.
 pub const FOLLOW_IDS_KEY: &str = "consumers.follow.ids";
 
-/// The error code of a gap record that reports that some of a table's changes were skipped, and
-/// that a snapshot replaces them.
+/// The error code that tells consumers that some of a table's changes were skipped, and that a new
+/// snapshot replaces them. It appears in a gap record.
 pub const CHANGES_REPLACED: &str = "CHANGES_REPLACED";
 pub(crate) use difference::exposed_columns;

@@ -4,7 +4,7 @@ use highwater_connector::{Column, name_parts};
 
 use super::{RemovalReason, SchemaAction, SchemaChange};
 
-/// The SQL dialect of an inferred statement.
+/// The SQL dialect in which a DDL statement is generated from a schema change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the variants are the databases' names")]
 pub enum Dialect {
@@ -34,8 +34,8 @@ impl Dialect {
         names.map(|name| self.quote(name)).collect::<Vec<_>>().join(separator)
     }
 
-    /// Returns a column's SQL definition: its name and type, and `not null` in the dialects that
-    /// require every definition to repeat it.
+    /// Returns a column's SQL definition: its name and type. For MySQL and SQL Server, `not null`
+    /// is appended if the column is not nullable.
     fn definition(self, column: &Column) -> String {
         let is_required = !column.nullable && matches!(self, Self::MySql | Self::SqlServer);
         let constraint = if is_required { " not null" } else { "" };
@@ -44,8 +44,10 @@ impl Dialect {
 }
 
 impl SchemaChange {
-    /// Returns statements that would cause this change. They contain no values or defaults.
-    /// Differences that have no statement follow as a comment.
+    /// Generates DDL statements that would cause this schema change. They contain no column values
+    /// or defaults.
+    ///
+    /// Changes that cannot be expressed as a statement are described in a trailing SQL comment.
     pub fn statement(&self, dialect: Dialect) -> String {
         let table = dialect.table(&self.table);
         let mut script = Script { change: self, dialect, table, sql: vec![], remarks: vec![] };
@@ -176,7 +178,8 @@ impl Script<'_> {
         }
     }
 
-    /// Orders simultaneous renames so that each new name is free. A cycle uses a temporary name.
+    /// Writes the statements for column renames, ordered so that no new name is still in use.
+    /// Columns that swap names go through a temporary name.
     fn rename_columns(&mut self, renames: &mut Vec<Rename>) {
         while !renames.is_empty() {
             let is_free = |rename: &Rename| renames.iter().all(|other| other.from != rename.to);

@@ -6,7 +6,8 @@ use highwater_data::Schema;
 
 use super::{Conversion, DeclaredType, Mask};
 
-/// A column's type, independent of the database. Each variant shows the text of its values.
+/// A column's type, independent of the database. Each variant's documentation shows the text format
+/// in which a source must supply its values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "precision and scale have their SQL meanings")]
 pub enum LogicalType {
@@ -14,7 +15,7 @@ pub enum LogicalType {
     Boolean,
     /// A single bit, written as `1` or `0`.
     Bit,
-    /// Up to this many bits, the highest first: `0101`.
+    /// A bit string of at most this length, with the most significant bit first, such as `0101`.
     Bits(i32),
     /// A bit string of exactly this length, such as `0101`. Leading zeros are kept when it is
     /// converted to bytes.
@@ -44,7 +45,7 @@ pub enum LogicalType {
     Date,
     /// A time of day, such as `13:14:15.123`.
     Time { precision: usize },
-    /// `-838:59:59.123`: a time that can be negative or longer than a day.
+    /// A time that can be negative or longer than a day, such as MySQL's `-838:59:59.123`.
     SignedTime { precision: usize },
     /// A year, such as `2024`.
     Year,
@@ -54,7 +55,8 @@ pub enum LogicalType {
     ZonedTime,
     /// A timestamp with a UTC offset, such as `2024-02-29 13:14:15.123+05:30`.
     ZonedTimestamp { precision: usize },
-    /// ISO 8601 text that Debezium marks with this name under `io.debezium.time`.
+    /// An ISO 8601 string that is delivered unchanged. The field names its Debezium schema type,
+    /// without the prefix `io.debezium.time.`.
     TimeText(&'static str),
     /// An SQL interval, such as `1 year 2 mons 3 days 04:05:06.789`.
     Interval,
@@ -69,13 +71,14 @@ pub enum LogicalType {
     Json,
     /// An XML document.
     Xml,
-    /// One of these labels.
+    /// An enumeration. Each value is one of the listed labels.
     Enum(Vec<String>),
-    /// Some of these labels, separated by commas.
+    /// A set. Each value is a comma-separated subset of the listed labels.
     EnumSet(Vec<String>),
-    /// Text that Debezium marks with this name under `io.debezium.data`, such as `Ltree`.
+    /// A string with a Debezium schema type, such as `Ltree`. The field is the type's name without
+    /// the prefix `io.debezium.data.`.
     NamedText(&'static str),
-    /// Any text, delivered as its bytes. Debezium does so for types that it does not know.
+    /// A type that Debezium does not know. As in Debezium, the value's text is delivered as bytes.
     Opaque,
     /// A one-dimensional array whose first index is 1, such as `{1,NULL,"a b"}`.
     Array(Box<Self>),
@@ -83,16 +86,18 @@ pub enum LogicalType {
     Pairs { is_map: bool },
     /// A geometric point, such as `(1.5,2)`.
     Point,
-    /// Extended well-known binary, in hexadecimal digits.
+    /// A geometry or geography value, as extended well-known binary (EWKB) in hexadecimal.
     Geometry { is_geography: bool },
-    /// `\x` and MySQL's geometry format in hexadecimal digits: the SRID, then well-known binary.
+    /// A MySQL geometry value, written as `\x` followed by the SRID and the well-known binary (WKB)
+    /// in hexadecimal.
     Spatial { is_point: bool },
     /// A vector of floating-point numbers, such as `[1.5,2]`.
     Vector { is_double: bool },
     /// A sparse vector, written as `index:value` pairs and the number of dimensions:
     /// `{1:1.5,3:2}/5`.
     SparseVector,
-    /// A type without a Debezium form. Its values stay the source's text.
+    /// A type for which Debezium has no representation. Its values are delivered as the database's
+    /// text.
     Other,
 }
 
@@ -113,7 +118,8 @@ pub struct ColumnSchema {
     pub mask: Option<Mask>,
     /// The converter that changes the database's values into values of `logical_type`.
     pub conversion: Option<Conversion>,
-    /// The database's own type, if the column's Connect schema must name it.
+    /// The column's type as the database declares it. It is set only if source type propagation
+    /// adds it to the column's Connect schema.
     pub declared: Option<DeclaredType>,
 }
 
@@ -145,7 +151,8 @@ pub enum Key {
     None,
 }
 
-/// One version of a table.
+/// The name, topic, columns and key of a table at one schema version. Encoders use it to turn the
+/// table's rows into records.
 #[derive(Clone, Debug)]
 pub struct TableSchema {
     /// The names of the database, the schema and the table.
@@ -156,7 +163,8 @@ pub struct TableSchema {
     pub(crate) key: Key,
     /// Whether the envelope's `source` has the layout of Debezium's binary log connectors.
     pub(crate) is_binlog: bool,
-    /// The JSON encoder's layout, cached at the table's first change.
+    /// The constant parts of the table's JSON records. They are computed when its first change is
+    /// encoded.
     pub(crate) json: OnceLock<JsonLayout>,
     pub(crate) connect: OnceLock<ConnectSchemas>,
 }
@@ -166,10 +174,11 @@ pub struct TableSchema {
 pub(crate) struct JsonLayout {
     /// The JSON text `"name":` for each column, prepared once.
     pub(crate) members: Vec<String>,
-    /// The JSON text of the envelope's `source` members, split into the parts before and after
-    /// `sequence`.
+    /// The constant JSON text of a change event's `source` block, in two parts: the text before the
+    /// `sequence` field and the text after it.
     pub(crate) source: [String; 2],
-    /// `{"schema":…,"payload":` for keys and for values, or empty if schemas are disabled.
+    /// The JSON text `{"schema":…,"payload":` that starts each key (index 0) and each value (index
+    /// 1). It is empty if schemas are disabled.
     pub(crate) prefixes: [String; 2],
 }
 
@@ -184,8 +193,10 @@ pub(crate) struct ConnectSchemas {
 }
 
 impl TableSchema {
-    /// Describes a table. `names` are those of its database, its schema and itself. A schema
-    /// caches its encoded form, so it must be used with one [`Format`](crate::encode::Format).
+    /// Creates a table schema. `names` is `[database, schema, table]`.
+    ///
+    /// The result caches encoded JSON, so it must always be used with the same
+    /// [`Format`](crate::encode::Format).
     pub fn new(
         names: [&str; 3],
         topic: Arc<str>,
@@ -223,7 +234,7 @@ impl TableSchema {
         &self.topic
     }
 
-    /// Returns the version that records name in their `hw` header.
+    /// Returns the table's schema version, which each record carries in its `hw` header.
     pub const fn version(&self) -> u32 {
         self.version
     }

@@ -38,10 +38,11 @@ impl History {
         }
     }
 
-    /// Returns the descriptions, ordered by table and version.
+    /// Returns the table descriptions, ordered by table and version.
     ///
     /// # Errors
-    /// The offset and the parse error of the last value that was not a description.
+    /// If a record could not be parsed. The error has the offset and the parse error of the last
+    /// such record.
     pub fn finish(self) -> Result<Vec<TableDescription>, (i64, Error)> {
         self.unreadable.map_or_else(|| Ok(self.versions.into_values().collect()), Err)
     }

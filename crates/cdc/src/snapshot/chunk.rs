@@ -6,20 +6,24 @@ use std::sync::Arc;
 use super::Progress;
 use crate::change::SnapshotMark;
 
-/// Size in bytes at which a chunk ends, however few rows it has.
+/// The size limit of a snapshot chunk, in bytes. A chunk that reaches it accepts no more rows.
 const MAX_BYTES: usize = 16 << 20;
 
-/// A chunk of rows `R` from one table, read as of the log position `P`. `C` is the source-specific
-/// data needed to deliver them.
+/// A batch of consecutive rows that a snapshot read from one table.
+///
+/// `R` is the row type and `P` is the log position type. `C` is the source-specific data needed to
+/// deliver the rows.
 #[derive(Debug)]
 pub struct Chunk<P, C, R> {
     /// The table's name.
     pub table: String,
-    /// The first log position whose commits the chunk does not contain.
+    /// The log position as of which the rows were read. They reflect every commit before this
+    /// position, and none at or after it.
     pub until: P,
     /// Source-specific data, such as the table's version.
     pub context: C,
-    /// The names of the columns that order the rows; empty for the order of row ids.
+    /// The names of the columns by which the rows are sorted. It is empty if they are sorted by the
+    /// database's row id.
     pub order: Vec<String>,
     /// The sort key of the row after which the chunk starts. `None` for the table's first chunk.
     pub after: Option<Vec<String>>,
@@ -27,7 +31,8 @@ pub struct Chunk<P, C, R> {
     pub condition: Option<String>,
     /// Whether the table ends with this chunk.
     pub is_last: bool,
-    /// The rows, each with its frontier: the sort key after which the read would resume.
+    /// The rows, each with its sort key. After a restart, the snapshot resumes after the sort key
+    /// of the last delivered row.
     pub(super) rows: Vec<(R, Vec<String>)>,
     pub(super) max_rows: usize,
     pub(super) bytes: usize,
@@ -36,17 +41,19 @@ pub struct Chunk<P, C, R> {
 /// Distinguishes the records that mark the beginning and the end of a table's snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotEdge {
-    /// The mark before a table's rows. Consumers discard the rows of earlier snapshots.
+    /// The record before a table's snapshot rows. It tells consumers to discard the rows that they
+    /// already have of the table.
     Begin,
-    /// The mark after a table's rows.
+    /// The record after a table's last snapshot row.
     End,
 }
 
-/// One step of delivering a chunk.
+/// An instruction to the source while it delivers a snapshot chunk: write a row, or update the
+/// snapshot progress.
 #[derive(Debug)]
 pub enum Step<R> {
-    /// Adopt this snapshot progress. If a begin or end mark is given, write it with the given
-    /// record index.
+    /// Replace the snapshot progress with this value. If the second field is set, also write that
+    /// snapshot begin or end record with the given record index.
     Advance(Progress, Option<(SnapshotEdge, u64)>),
     /// Write a snapshot row. The fields are the row, its record index, its `source.snapshot` value
     /// and the snapshot progress after it.
@@ -106,8 +113,11 @@ impl<P, C, R> Chunk<P, C, R> {
         }
     }
 
-    /// Removes the chunk's rows and returns the steps that deliver them, starting from `progress`.
-    /// `ends_snapshot` is true if no table is left after this chunk.
+    /// Takes the rows out of the chunk, and returns the steps that the source must perform to
+    /// deliver them.
+    ///
+    /// `progress` is the snapshot progress before this chunk. `ends_snapshot` is true if no table
+    /// is left to read afterwards.
     pub fn steps(
         &mut self,
         mut progress: Progress,

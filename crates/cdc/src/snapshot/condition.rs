@@ -4,7 +4,8 @@
 /// while its snapshot runs.
 const MAX_CONDITION_BYTES: usize = 4_000;
 
-/// Checks that a condition cannot escape its parentheses. The database checks its meaning.
+/// Checks that a user's SQL condition cannot break out of the parentheses that will enclose it in a
+/// query. The rest of its syntax is left to the database.
 ///
 /// Only standard SQL quoting is recognised: no backslash escapes, backticks or `#` comments. A
 /// source whose database has those must extend the check.

@@ -5,27 +5,32 @@ use std::collections::VecDeque;
 
 use super::{Chunk, Progress, SnapshotSettings};
 
-/// Minimum number of rows to which a chunk is reduced by halving.
+/// The smallest size, in rows, to which a snapshot chunk is reduced after reads fail because it is
+/// too large.
 const MIN_CHUNK_ROWS: usize = 1_000;
 
-/// The next step after a failed read.
+/// The decision on how to continue after a snapshot chunk could not be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retry {
     /// Read a smaller chunk.
     Smaller,
     /// Read the chunk again, as of a later position in the database's log.
     Again,
-    /// No retries are left for a chunk of this many rows.
+    /// Give up, because all retries have failed. The number is the chunk size in rows at the last
+    /// attempt.
     Exhausted(usize),
 }
 
-/// The snapshot state of one source task. See [`Chunk`] for the type parameters.
+/// Plans the chunks of a snapshot, and buffers each until it can be delivered in order with the
+/// streamed changes. See [`Chunk`] for the type parameters.
 #[derive(Debug)]
 pub struct SnapshotEngine<P, C, R> {
-    /// The progress of the delivered rows. The source stores it after every change.
+    /// The snapshot's progress, counting only rows that were delivered. The source stores it in its
+    /// offset whenever it changes.
     pub progress: Progress,
     settings: SnapshotSettings,
-    /// The chunks that were read and wait for the log reader to reach their `until` position.
+    /// The chunks that were read but not yet delivered. Each waits until the log reader reaches the
+    /// position as of which it was read.
     held: VecDeque<Chunk<P, C, R>>,
     /// The chunk size for the current table.
     rows: usize,
@@ -77,8 +82,8 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         (self.held.len() < self.settings.held_chunks).then_some(ahead)
     }
 
-    /// Returns an empty chunk for the source to fill with the table's next rows after the progress
-    /// `ahead`.
+    /// Creates an empty chunk for the source to fill with the next rows of `table`. `ahead` is the
+    /// progress that `read_ahead` returned, which determines the first row.
     pub fn plan(
         &self,
         ahead: &Progress,
@@ -131,10 +136,11 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         Retry::Exhausted(self.rows)
     }
 
-    /// Removes and returns the oldest buffered chunk if the log reader's position, `reached`, is at
-    /// or after the chunk's.
+    /// Removes and returns the oldest buffered chunk, if the log reader has reached the position as
+    /// of which the chunk was read.
     ///
-    /// Pass `None` if the database's log is not being read. The chunk is then returned at once.
+    /// `reached` is the log reader's position. Pass `None` if the database's log is not being read.
+    /// The chunk is then returned at once.
     pub fn take_due(&mut self, reached: Option<P>) -> Option<Chunk<P, C, R>> {
         let is_early =
             |until| rule!("snapshot.held", reached.is_some_and(|it| it < until) => false);
@@ -165,7 +171,8 @@ impl<P: Copy + Ord, C, R> SnapshotEngine<P, C, R> {
         rule!("snapshot.renamed", self.progress.rename(from, to) => ());
     }
 
-    /// Restarts a table that is being read in row id order, because its rows may have moved.
+    /// Restarts the snapshot of `table` if it is being read in row id order. Call it when the
+    /// table's row ids may have changed.
     pub fn forget_row_ids(&mut self, table: &str) {
         if self.held.iter().any(|chunk| chunk.table == table && chunk.order.is_empty()) {
             self.held.clear();

@@ -1,16 +1,16 @@
-//! Chunked, resumable snapshots that run while changes keep flowing (ADR 18). Uses `change`.
+//! Chunked, resumable snapshots that run while changes keep streaming (ADR 18).
 //!
-//! A table is read in key order, one chunk at a time, each as of its own point in the source's
-//! log. A chunk is held until the source has delivered every commit before that point, and the
-//! source reads no further until the chunk is out. So a chunk contains every earlier change and no
-//! later one. Each row's position stores the row as its table's frontier, and a restart continues
-//! after the last durable row.
+//! A table is read in key order, one chunk at a time. Each chunk is read as of its own position in
+//! the database's log. It is buffered until the source has delivered every commit before that
+//! position, and the source reads no further until the chunk is delivered. A chunk therefore
+//! reflects every earlier change and no later one. Each row's offset stores the row's sort key, so
+//! a restart continues after the last durable row.
 //!
 //! Only Oracle reads snapshots this way. A new source uses [`source`](crate::source) instead.
 //!
 //! [`SnapshotEngine`] makes these decisions and does no I/O. The source runs the queries, and
-//! stores the [`Progress`] in its offset. The source must be able to name, for each chunk, a point in
-//! its log that separates the commits that the query saw from those that it did not.
+//! stores the [`Progress`] in its offset. For each chunk, the source must provide a log position
+//! that separates the commits that the query saw from those that it did not.
 
 mod chunk;
 mod condition;

@@ -13,8 +13,8 @@ pub struct Progress {
     v: u64,
     #[serde(default)]
     complete: bool,
-    /// The number of records of all snapshots so far, which gives each record a unique identity
-    /// (rule P4).
+    /// The total number of records that all snapshots have written so far. It numbers the records,
+    /// so that each has a unique id (rule P4).
     #[serde(default)]
     pub(super) records: u64,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -38,7 +38,8 @@ pub struct Progress {
 /// A requested snapshot that has not started.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct QueuedSnapshot {
-    /// The id of the request. One request has a snapshot for each of its conditions.
+    /// The id of the request. A request with several SQL conditions queues one snapshot for each,
+    /// and they share this id.
     pub id: String,
     /// The tables to read.
     pub tables: Vec<String>,
@@ -51,8 +52,10 @@ pub struct QueuedSnapshot {
 #[serde(default)]
 struct TableProgress {
     done: bool,
-    /// The columns that order the read; empty for ROWID order. The stored sort key (`frontier`) is
-    /// ignored if the order differs or was not stored.
+    /// The columns by which the table is sorted while it is read. The list is empty for ROWID
+    /// order.
+    ///
+    /// The snapshot resumes at `frontier` only if it still sorts by these columns.
     #[serde(skip_serializing_if = "Option::is_none")]
     by: Option<Vec<String>>,
     /// The values of the `by` columns in the last delivered row.
@@ -78,10 +81,11 @@ impl Default for Progress {
 }
 
 impl Progress {
-    /// Reads stored progress. `None` means that no snapshot is running.
+    /// Parses the snapshot progress from the JSON stored in an offset. If `block` is `None`, no
+    /// snapshot is running.
     ///
     /// # Errors
-    /// The reason, when the text has another version or is not valid.
+    /// When the JSON is invalid or has an unsupported format version.
     pub fn read(block: Option<&str>) -> Result<Self, String> {
         match block.map(serde_json::from_str::<Self>) {
             None => Ok(Self::default()),
@@ -142,7 +146,8 @@ impl Progress {
             && self.tables.get(table).is_none_or(|progress| !progress.done)
     }
 
-    /// Returns the tables that were requested or started, each with whether it was started.
+    /// Returns the names of the tables that the running snapshot was asked to read or has started
+    /// to read. The flag is true for a started table.
     pub fn named_tables(&self) -> BTreeMap<&str, bool> {
         let requested = self.scope.iter().flatten().map(|name| (name.as_str(), false));
         requested.chain(self.tables.keys().map(|name| (name.as_str(), true))).collect()
@@ -171,7 +176,8 @@ impl Progress {
         }
     }
 
-    /// Returns the id of the running snapshot, if it came from the queue.
+    /// Returns the id of the request that started the running snapshot, or `None` if it did not
+    /// come from a queued request.
     pub fn request(&self) -> Option<&str> {
         self.request.as_deref()
     }

@@ -22,7 +22,8 @@ pub struct SnapshotSettings {
     pub chunk_rows: usize,
     /// The number of retries of a chunk after an error.
     pub retries: u32,
-    /// The maximum number of chunks that wait for the log reader.
+    /// The maximum number of snapshot chunks that are buffered in memory until the log reader
+    /// reaches their positions.
     pub held_chunks: usize,
     /// Tables that are read before the others, in this order.
     pub first_tables: Vec<String>,

@@ -33,7 +33,8 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Returns the outcome and the message for the response to the signal.
+    /// Returns the status (`rejected`, `unknown` or `invalid`) and the explanation to report to the
+    /// signal's sender.
     pub fn outcome_and_message(self) -> (&'static str, String) {
         match self {
             Self::Rejected(why) => ("rejected", why),
@@ -46,7 +47,7 @@ impl Refusal {
 /// A parsed record of the signals topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Signal {
-    /// The sender's ID for the signal, which the response repeats.
+    /// The ID that the sender gave the signal. The response to the signal includes it.
     pub id: String,
     /// The signal's `type`, verbatim.
     pub kind: String,
@@ -76,12 +77,13 @@ struct Data {
 }
 
 impl Signal {
-    /// Reads the value of a record.
+    /// Parses a signal from the JSON value of a record in the signals topic.
     pub fn read(value: &[u8]) -> Self {
         Self::read_with(value, check_condition)
     }
 
-    /// Reads the value of a record, and validates its SQL condition with `check`.
+    /// Parses a signal from the JSON value of a record, and validates its SQL condition with
+    /// `check`.
     pub(crate) fn read_with(value: &[u8], check: CheckCondition) -> Self {
         let written = match value.len() {
             ..=MAX_SIGNAL_BYTES => serde_json::from_slice(value).map_err(|error| error.to_string()),

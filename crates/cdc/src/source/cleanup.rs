@@ -1,4 +1,5 @@
-//! Decides how a snapshot removes the rows that consumers have and the table no longer has (rule R7).
+//! Decides how a repeated snapshot makes consumers remove rows that were deleted from the source
+//! table (rule R7).
 
 use highwater_connector::RecordPath;
 
@@ -30,26 +31,27 @@ impl TableRead {
     }
 }
 
-/// The records that a snapshot writes before or after its rows.
+/// The records that a snapshot writes before or after a table's rows, so that consumers can remove
+/// rows that no longer exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cleanup {
     /// No cleanup record is written.
     Nothing,
-    /// A `snapshot_begin` record, which tells a trail's consumers to discard the rows that they
-    /// have of the table.
+    /// A `snapshot_begin` record, which tells consumers to discard their existing rows of the
+    /// table.
     BeginMark,
-    /// A `snapshot_end` record, which tells a trail's consumers that the table's snapshot is
-    /// complete.
+    /// A `snapshot_end` record, which tells consumers that the table's snapshot is complete.
     EndMark,
-    /// A truncate record, because rows without a key cannot have tombstones.
+    /// A truncate record. It is used for a table without a key, whose old rows cannot be removed by
+    /// tombstones.
     Truncate,
-    /// A tombstone for each key that the snapshot did not deliver.
+    /// A tombstone for each key that is in the table's topic but was not in the new snapshot.
     Tombstones,
 }
 
 impl Cleanup {
-    /// Returns the operation of the cleanup's record, or `None` for `Nothing` and `Tombstones`.
-    /// `point` is the snapshot's position, which the begin and end records carry.
+    /// Returns the operation to write for this cleanup, or `None` for `Nothing` and `Tombstones`.
+    /// `point` is the snapshot's log position.
     pub const fn op(self, point: &str) -> Option<Op<'_, NoRow>> {
         match self {
             Self::BeginMark => Some(Op::SnapshotBegin(point)),
@@ -60,7 +62,8 @@ impl Cleanup {
     }
 }
 
-/// Returns the cleanup before a snapshot's rows: `Nothing`, `BeginMark` or `Truncate`.
+/// Decides which record, if any, to write before a table's snapshot rows so that consumers discard
+/// their old rows. The result is `Nothing`, `BeginMark` or `Truncate`.
 pub const fn before_first_row(settings: &SourceSettings, read: TableRead) -> Cleanup {
     if !read.replaces(settings) {
         Cleanup::Nothing
@@ -73,8 +76,10 @@ pub const fn before_first_row(settings: &SourceSettings, read: TableRead) -> Cle
     }
 }
 
-/// Returns the cleanup after a snapshot's rows: `Nothing`, `EndMark` or `Tombstones`. A table
-/// without a key gets `Tombstones` too, because it may have had a key earlier.
+/// Decides which records, if any, to write after a table's snapshot rows. The result is `Nothing`,
+/// `EndMark` or `Tombstones`.
+///
+/// A table without a key also gets `Tombstones`, because it may have had a key earlier.
 pub fn after_last_row(settings: &SourceSettings, read: TableRead) -> Cleanup {
     if !read.replaces(settings) {
         Cleanup::Nothing

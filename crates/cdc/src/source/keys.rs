@@ -5,8 +5,11 @@ use highwater_connector::{ConfigDef, ConfigKey, Importance, KeyType, keys};
 use crate::debezium::keys::{self as debezium, Ignored, Restricted};
 use crate::settings::{RECORD_LIMIT, topic_keys};
 
-/// Returns a source's own keys, followed by the shared keys that it does not define itself.
-/// `restricted` and `ignored` list the keys of its Debezium connector that it does not implement.
+/// Builds a source's full configuration definition from its `own` keys and the keys that all
+/// sources share. An own key overrides a shared key of the same name.
+///
+/// `restricted` and `ignored` list the Debezium keys that this source supports only partly or
+/// ignores.
 pub fn definition(
     own: Vec<ConfigKey>,
     restricted: &[Restricted],
@@ -30,8 +33,10 @@ pub fn definition(
     ConfigDef::new(keys)
 }
 
-/// Returns the configuration keys for which a source supports only some values. These are `own`,
-/// plus the shared restricted keys that are in neither `own` nor `ignored`.
+/// Returns all configuration keys of which a source supports only some values.
+///
+/// The result is the source's `own` list plus the list that all sources share. A shared entry is
+/// left out if its key is in `own` or `ignored`.
 pub fn restricted(own: &[Restricted], ignored: &[Ignored]) -> Vec<Restricted> {
     let is_own = |name: &str| {
         own.iter().any(|(key, ..)| *key == name)

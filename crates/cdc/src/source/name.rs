@@ -7,16 +7,18 @@ use highwater_connector::qualified_name;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The name of a table. It is displayed as in table descriptions, requests and reports.
+/// A source's type for table names. Its `Display` output is the form used in table descriptions,
+/// requests and reports.
 pub trait Name: Clone + Ord + Hash + fmt::Display + fmt::Debug + Send + Sync + 'static {
     /// Parses a name from its displayed form.
     fn parse(text: &str) -> Option<Self>;
 
-    /// Returns the name without quotes, which patterns match and topic names contain.
+    /// Returns the qualified name without quotes. Table patterns are matched against this form, and
+    /// topic names are built from it.
     fn plain(&self) -> String;
 }
 
-/// A name of the form `schema.table`. It is stored as it is displayed.
+/// A table name of the form `schema.table`. It is serialized as that string.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct QualifiedName {
     /// The schema, without quotes.

@@ -27,7 +27,8 @@ use crate::{Cell, Change, Op, Origin, Row, SnapshotMark, SourceFields, ValueErro
 /// The assumed size of a record's envelope before a converter has encoded it.
 const ENVELOPE_BYTES: usize = 1_024;
 
-/// The row type of an operation that has no rows, such as a snapshot mark.
+/// The row type to use for an operation that carries no rows, such as a truncate or the start of a
+/// snapshot.
 pub type NoRow = &'static [Cell<'static>];
 
 /// The reason that a row cannot be delivered.
@@ -39,7 +40,8 @@ pub struct RowFault {
     pub fix: String,
 }
 
-/// A row image that [`Output::change`] can measure, and identify if it cannot be delivered.
+/// A row that can be passed to [`Output::change`]. It provides its size for batching, and the
+/// details needed to report it if it cannot be delivered.
 pub trait SourceRow: Row {
     /// Returns the approximate size of the values in bytes.
     fn size(self) -> usize;
@@ -47,7 +49,8 @@ pub trait SourceRow: Row {
     /// Returns the values from which the ID of an undeliverable snapshot row is computed.
     fn values(self) -> impl Debug;
 
-    /// Explains an error of reading or encoding a cell.
+    /// Converts an error from reading or encoding a column value into a cause and a suggested fix
+    /// for the operator.
     fn fault(error: Self::Error, settings: &SourceSettings) -> RowFault;
 }
 
@@ -85,7 +88,8 @@ pub enum Rejected<E> {
     Value(E),
 }
 
-/// A row that cannot be delivered (rule R5).
+/// The details of a row that cannot be delivered, which are needed to skip it or to stop the task
+/// with an error (rule R5).
 #[derive(Debug)]
 pub struct Gap {
     /// The ID by which an operator allows the row to be skipped.
@@ -101,8 +105,8 @@ pub struct Gap {
     pub dead_letter: Option<Bytes>,
 }
 
-/// The source position and time that a group of snapshot records shares, such as one chunk. It also
-/// counts the records' event indexes.
+/// The log position and time that a group of snapshot records shares, such as one chunk, with a
+/// counter that numbers the records.
 #[derive(Clone, Debug)]
 pub struct Stamp {
     /// The position, as text that sorts in log order.
@@ -114,7 +118,8 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// Returns a stamp with the position `point` and the current time.
+    /// Creates a stamp for snapshot records at the log position `point`, with the current time. The
+    /// records are numbered from 0.
     pub fn new(point: String) -> Self {
         Self { point, index: 0, time_us: now_us() }
     }
@@ -144,13 +149,14 @@ pub struct Output {
     pub skipped: Vec<SkippedRow>,
     /// Whether undeliverable rows are skipped (`errors.tolerance=all`).
     pub is_tolerant: bool,
-    /// The keys of snapshot rows that are in the log although no stored offset covers them.
+    /// The keys of the rows that an interrupted snapshot already wrote after the last stored
+    /// offset. They are used to avoid writing those rows twice.
     pub delivered: HashSet<Bytes>,
     /// All versions of the captured tables.
     pub history: SchemaHistory,
-    /// The per-table topics.
+    /// The assignment of tables to topics, used when each table has its own topic.
     pub topics: TopicRegistry,
-    /// The encoder, with the generation of this run.
+    /// Builds the records for each change.
     pub factory: RecordFactory,
     settings: SourceSettings,
 }
@@ -186,7 +192,9 @@ impl Output {
         }
     }
 
-    /// Returns the record format of a source whose envelopes have these `source` fields.
+    /// Builds the record format from a source's settings. `connector` is the value of
+    /// `source.connector`, and `source_fields` declares the database-specific fields of the
+    /// `source` block.
     pub fn format(
         settings: &SourceSettings,
         connector: &'static str,
@@ -201,7 +209,8 @@ impl Output {
         }
     }
 
-    /// Returns the generation of this run (rule P4).
+    /// Returns the source generation that is written to each record. Consumers compare positions
+    /// only within one generation (rule P4).
     pub const fn generation(&self) -> Generation {
         self.factory.generation
     }
@@ -233,9 +242,11 @@ impl Output {
         format!("{}.{}", self.settings.table_prefix, name.plain())
     }
 
-    /// Appends the records of a change; see [`RecordFactory::records`]. A row that cannot be
-    /// delivered becomes a gap if it may be skipped. `source` is displayed as the change's location
-    /// in errors.
+    /// Encodes a change, and appends its records to the buffer. See [`RecordFactory::records`] for
+    /// `position`.
+    ///
+    /// A row that cannot be delivered is skipped if the configuration allows that. Error messages
+    /// display `source` as the change's location.
     ///
     /// # Errors
     /// When the row cannot be delivered and may not be skipped. Nothing is appended then.
@@ -264,8 +275,11 @@ impl Output {
         Ok(())
     }
 
-    /// Appends the records of a change, and returns the size of the largest. Unlike `change`, it
-    /// leaves an undeliverable row to the caller, for a source that builds its own error messages.
+    /// Encodes a change, appends its records to the buffer, and returns the size of the largest
+    /// record in bytes.
+    ///
+    /// Unlike `change`, it never skips an undeliverable row, so the caller can build its own error
+    /// message.
     ///
     /// # Errors
     /// When the change cannot be delivered. Nothing is appended then.
@@ -323,10 +337,12 @@ impl Output {
         Gap { id, key, error, cause, dead_letter: None }
     }
 
-    /// Skips an undeliverable change, and appends a gap record in its place on a trail.
+    /// Skips a change that cannot be delivered. If all tables share one topic, a gap record that
+    /// reports the skipped row is appended instead.
     ///
     /// # Errors
-    /// The gap's error, unless errors are tolerated or an operator has listed the row.
+    /// The error in `Gap`, unless `errors.tolerance=all` is set or an operator has allowed this row
+    /// to be skipped.
     #[cold]
     pub fn gap<R: Row, S: SourceFields>(
         &mut self,
@@ -353,8 +369,8 @@ impl Output {
         Ok(())
     }
 
-    /// Appends a tombstone for a key that vanished from the table without a delete. The key and
-    /// its partition are those of a record in the table's topic.
+    /// Appends a tombstone for a row that is no longer in the table, although no delete was
+    /// captured. `partition` and `key` are those of the row's last record in the table's topic.
     ///
     /// # Errors
     /// When the source's fields do not fit their schema.
@@ -387,8 +403,8 @@ impl Output {
         (key.len() < self.settings.record_limit / 2).then_some(key)
     }
 
-    /// Returns true if the log already has this snapshot row, and removes it from
-    /// [`Self::delivered`].
+    /// Returns true if an interrupted snapshot already wrote this row, so that it can be skipped.
+    /// The row's key is removed from [`Self::delivered`].
     #[inline]
     pub fn take_delivered(&mut self, table: &TableSchema, row: impl Row) -> bool {
         !self.delivered.is_empty()
@@ -425,8 +441,8 @@ impl Output {
         }
     }
 
-    /// Appends snapshot notifications as records, logs them, or both, as
-    /// `notification.enabled.channels` selects.
+    /// Publishes snapshot progress notifications to the channels in
+    /// `notification.enabled.channels`: a topic, the server's log, or both.
     pub fn notify(&mut self, notifications: Vec<Notification>, position: &Arc<dyn Position>) {
         for notification in notifications {
             if self.settings.options.logs_notifications {
@@ -441,7 +457,7 @@ impl Output {
     }
 }
 
-/// Returns the name of a table as it is displayed. In MySQL, the database qualifies it.
+/// Returns `schema.table`, or `database.table` for a database without schemas, such as MySQL.
 fn table_name(table: &TableSchema) -> String {
     let [database, schema, table] = &table.names;
     qualified_name(if schema.is_empty() { database } else { schema }, table)

@@ -10,7 +10,7 @@ use crate::encode::ValueModes;
 use crate::filter::NameFilter;
 use crate::settings::{self, ChangeHandling, RECORD_LIMIT, Skipped};
 
-/// The constants of one kind of database that shared code needs.
+/// The database-specific error codes and SQL validation that the shared source code uses.
 #[derive(Clone, Copy, Debug)]
 pub struct Dialect {
     /// The error code for an invalid configuration.
@@ -33,7 +33,7 @@ impl Dialect {
         ConnectorError::stop(self.config_code, ErrorKind::Configuration, what, remedy)
     }
 
-    /// Returns the error for a problem of one key.
+    /// Returns the configuration error for an invalid value of one key.
     pub fn wrong_key(&self, problem: &Problem) -> ConnectorError {
         self.wrong_config(format!("{} {}", problem.key, problem.message))
     }
@@ -43,10 +43,11 @@ impl Dialect {
         ConnectorError::again(self.connection_code, ErrorKind::Source, what)
     }
 
-    /// Reads Debezium's common keys, and checks their SQL conditions.
+    /// Parses the Debezium settings that all sources share, and validates the SQL conditions in
+    /// `snapshot.select.statement.overrides`.
     ///
     /// # Errors
-    /// The first key that is invalid.
+    /// When a setting is invalid.
     pub fn options(&self, config: &Config) -> Result<Options, Problem> {
         let prefix = config.text("topic.prefix");
         let options = Options::read(config, prefix, settings::is_per_table(config))?;
@@ -85,7 +86,8 @@ impl SnapshotMode {
         self != Self::InitialOnly
     }
 
-    /// Returns true if a lost position causes a new snapshot instead of an error.
+    /// Returns true if the source takes a new snapshot, instead of failing, when it cannot resume
+    /// at its stored log position.
     pub const fn may_start_over(self) -> bool {
         matches!(self, Self::WhenNeeded | Self::Always)
     }
@@ -96,17 +98,19 @@ impl SnapshotMode {
 pub struct SourceSettings {
     /// The constants of the source's database.
     pub dialect: &'static Dialect,
-    /// The value of `topic.prefix`: the trail's name, and the server name in records.
+    /// The value of `topic.prefix`. It is the server name in records, and the topic name if all
+    /// tables share one topic.
     pub prefix: String,
-    /// The prefix of the state and signals topics. It is `prefix` unless the source changes it.
+    /// The prefix of the names of the state and signals topics. It defaults to `topic.prefix`.
     pub scope: String,
-    /// The prefix of per-table topics. It is `prefix` unless the source changes it.
+    /// The prefix of the names of per-table topics. It defaults to `topic.prefix`.
     pub table_prefix: String,
     /// Whether each table has its own topic.
     pub is_per_table: bool,
     /// Whether a tombstone follows a delete on a per-table topic.
     pub tombstones: bool,
-    /// Debezium's value modes, if the configuration sets them (rule R6).
+    /// The configured Debezium formats for decimals, times and other values (rule R6). `None` if
+    /// values are delivered as the database's text.
     pub modes: Option<ValueModes>,
     /// The settings of Debezium's common keys.
     pub options: Options,
@@ -118,7 +122,8 @@ pub struct SourceSettings {
     pub chunk_rows: usize,
     /// The value of `table.change.handling.mode`, if it is set; see [`Self::handling`].
     pub change_handling: Option<ChangeHandling>,
-    /// Whether consumers follow table ids, so that a renamed table is not read again.
+    /// Whether consumers identify tables by id (`consumers.follow.ids`). If so, a renamed table
+    /// needs no new snapshot.
     pub follows_ids: bool,
     /// The placeholder for a value that the database did not send.
     pub placeholder: String,
@@ -178,9 +183,10 @@ impl SourceSettings {
         self.change_handling.unwrap_or(if reads { ChangeHandling::Snapshot } else { fallback })
     }
 
-    /// Adapts an error's remedy to `snapshot.mode=no_data`. If the remedy is to start over, it
-    /// first tells the operator to set the mode to `initial`, because no table would be read
-    /// otherwise.
+    /// Adjusts an error's advice for `snapshot.mode=no_data`.
+    ///
+    /// If the advice is to start over with a snapshot, a step to set `snapshot.mode=initial` is
+    /// added before it. Otherwise, starting over would read no table.
     pub fn advised(&self, error: ConnectorError) -> ConnectorError {
         if self.snapshot.reads_data() {
             return error;
@@ -202,7 +208,8 @@ pub fn patch_command(setting: &str) -> String {
     format!("highwater connector patch {CONNECTOR_NAME} {setting}")
 }
 
-/// Reads the keys `KIND.include.list` and `KIND.exclude.list`.
+/// Builds a name filter from the settings `<kind>.include.list` and `<kind>.exclude.list`, where
+/// `kind` is a word such as `table`.
 ///
 /// # Errors
 /// When both are set, or a pattern is invalid.

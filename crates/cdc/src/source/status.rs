@@ -6,10 +6,12 @@ use std::fmt::Display;
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, Fact, StaleTable};
 
-/// The maximum number of warnings in a status. The log has all of them.
+/// The maximum number of warnings shown in a task's status. All warnings are written to the
+/// server's log.
 const SHOWN_WARNINGS: usize = 50;
 
-/// The maximum number of stale tables among the warnings. The status also lists them separately.
+/// The maximum number of stale tables that get a warning in a task's status. The full list is in
+/// `Status::stale_tables`.
 const SHOWN_STALE_TABLES: usize = 10;
 
 /// The maximum number of warnings that are kept in memory.
@@ -29,7 +31,8 @@ struct Cause {
 pub struct Warnings(BTreeMap<Cause, String>);
 
 impl Warnings {
-    /// Raises the warning for a cause. The subject may be empty.
+    /// Adds or updates the warning identified by `kind` and `subject`, and logs it if its text is
+    /// new. `subject` is usually a table name, and may be empty.
     pub fn raise(&mut self, kind: &'static str, subject: impl Display, text: String) {
         let cause = Cause { kind, subject: subject.to_string() };
         if self.0.get(&cause) != Some(&text) {
@@ -41,18 +44,18 @@ impl Warnings {
         }
     }
 
-    /// Clears the warning for a cause.
+    /// Removes the warning identified by `kind` and `subject`.
     pub fn clear(&mut self, kind: &'static str, subject: impl Display) {
         self.0.remove(&Cause { kind, subject: subject.to_string() });
     }
 
-    /// Clears the warnings of every kind about a subject.
+    /// Removes all warnings about `subject`, such as a table.
     pub fn clear_subject(&mut self, subject: impl Display) {
         let subject = subject.to_string();
         self.0.retain(|cause, _| cause.subject != subject);
     }
 
-    /// Replaces all warnings of a kind with the result of a new check.
+    /// Replaces all warnings of the category `kind` with `texts`.
     pub fn replace(&mut self, kind: &'static str, texts: impl IntoIterator<Item = String>) {
         let texts: std::collections::BTreeSet<String> = texts.into_iter().collect();
         self.0.retain(|cause, text| cause.kind != kind || texts.contains(text));
@@ -79,7 +82,7 @@ impl Warnings {
 pub struct Status {
     /// One sentence that says whether the task makes progress.
     pub activity: String,
-    /// The values that `activity` mentions, as named facts.
+    /// The values that the `activity` sentence mentions, as name-value pairs.
     pub facts: Vec<Fact>,
     /// The stale tables, whose rows at consumers may differ from those in the database.
     pub stale_tables: Vec<StaleTable>,

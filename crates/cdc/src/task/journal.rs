@@ -1,8 +1,9 @@
-//! The records of the state topic (rule P9).
+//! The format of the state topic, in which a source stores its table state and snapshot jobs (rule
+//! P9).
 //!
-//! Each record sets or removes one entry, and its key is its sequence number. Compaction therefore
-//! never lets a record that no offset covers replace one that an offset needs. A superseded record
-//! gets a tombstone once a stored offset covers its successor.
+//! Each record sets or removes one entry. Its key is its sequence number, not the entry's id.
+//! Compaction therefore cannot replace a record that the stored offset needs with a newer one. A
+//! superseded record gets a tombstone once the stored offset includes its successor.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hash;
@@ -26,10 +27,10 @@ pub trait Entry: Serialize + DeserializeOwned {
 /// restart must load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Mark {
-    /// A random number chosen when the source starts without stored state. Records written under
-    /// another epoch are ignored.
+    /// A random id of this state history, chosen when the source starts without stored state. State
+    /// records with a different epoch are ignored.
     pub epoch: u64,
-    /// The sequence number of the last covered record.
+    /// The sequence number of the last state record that a restart must load.
     pub sequence: u64,
     /// The number of entries after applying the records up to this mark. A mismatch reveals a lost
     /// record.
@@ -37,7 +38,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Parses the displayed form, which an offset can store as one field.
+    /// Parses a mark from its `Display` form, `epoch:sequence:entries`.
     pub fn parse(text: &str) -> Option<Self> {
         let (epoch, rest) = text.split_once(':')?;
         let (sequence, entries) = rest.split_once(':')?;
@@ -94,14 +95,16 @@ pub struct Journal<I> {
     sequence: u64,
     /// The sequence number of the record that holds each entry's current value.
     current: HashMap<I, u64>,
-    /// The records to delete, as pairs: the sequence number that a stored offset must cover first,
-    /// and the sequence number of the record to delete.
+    /// The state records that are waiting to be deleted, as `(after, record)` sequence numbers.
+    /// `record` can be deleted once the stored offset includes `after`.
     obsolete: VecDeque<(u64, u64)>,
 }
 
 impl<I: Eq + Hash> Journal<I> {
-    /// Returns a journal that continues at `mark`, and the entries that `mark` covers, oldest
-    /// first. Without a mark, the state starts empty under a new epoch.
+    /// Opens the journal at the point `mark` of the state topic. Also returns the entries written
+    /// up to that point, oldest first.
+    ///
+    /// Without a mark, the state starts empty, and all existing records are ignored.
     pub fn open<E: Entry<Id = I>>(records: StoredRecords<E>, mark: Option<Mark>) -> (Self, Vec<E>) {
         let (epoch, sequence) = mark.map_or_else(
             || (uuid::Uuid::new_v4().as_u64_pair().0, 0),
@@ -122,7 +125,7 @@ impl<I: Eq + Hash> Journal<I> {
         (journal, entries)
     }
 
-    /// Returns the mark that covers all records so far.
+    /// Returns a mark that points just after the last state record appended so far.
     pub fn mark(&self) -> Mark {
         Mark { epoch: self.epoch, sequence: self.sequence, entries: self.current.len() }
     }
@@ -138,7 +141,7 @@ impl<I: Eq + Hash> Journal<I> {
     }
 
     /// Returns the keys of the superseded state records that can now be deleted. `stored` is the
-    /// last sequence number that the stored offset covers.
+    /// sequence number saved in the stored offset.
     ///
     /// Write their tombstones before any new record, because a new record may reuse one of the
     /// keys.

@@ -1,5 +1,5 @@
-//! Parts of a running source task that use the clock, or the log through its
-//! [`TaskStore`]: the state topic, signals, and the search for vanished keys.
+//! Helpers for a running source task: the state topic, signals, the clock and the search for
+//! deleted rows. They access topics through the task's [`TaskStore`].
 
 pub mod journal;
 pub mod request;
@@ -60,10 +60,11 @@ impl Signals {
     }
 }
 
-/// Returns the offset after the last record of a side topic, or `from` if it has none from there on.
+/// Returns the offset after the last record of `topic`. Returns `from` if the topic does not exist
+/// or has no record at or after `from`.
 ///
 /// # Errors
-/// When the log cannot be read.
+/// When the topic cannot be read.
 pub async fn topic_end(
     store: &dyn TaskStore,
     topic: &str,

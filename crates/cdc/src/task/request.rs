@@ -48,15 +48,16 @@ impl Arguments {
         Ok(arguments)
     }
 
-    /// Returns the operator action's outcome: a signal that requests a snapshot of `tables`, given
-    /// by full name.
+    /// Returns the result of the `snapshot` action, which writes a snapshot request for `tables` to
+    /// the signals topic. The table names must be fully qualified.
     pub fn outcome(&self, prefix: &str, tables: &[String]) -> Outcome {
         let data = json!({ "tables": tables, "predicate": self.condition });
         signal(prefix, json!({ "type": "snapshot", "data": data }), json!({ "tables": tables }))
     }
 }
 
-/// Returns the plan of the operator action `snapshot-cancel`.
+/// Returns the result of the `snapshot-cancel` action, which writes a request to stop snapshots to
+/// the signals topic.
 pub fn cancellation(prefix: &str) -> Outcome {
     signal(prefix, json!({ "type": "snapshot-stop" }), json!({}))
 }

@@ -1,4 +1,5 @@
-//! Finds the keys in a table's topic that a completed snapshot did not deliver again (rule R7).
+//! Finds deleted rows after a repeated snapshot: the keys that are in a table's topic but were not
+//! in the snapshot (rule R7).
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -15,18 +16,19 @@ use tokio::sync::mpsc;
 use crate::route::TopicRegistry;
 use crate::schema::TableSchema;
 
-/// The memory limit for the keys of one pass over a topic. A larger topic is read in several
-/// passes, each for a subset of the keys, chosen by hash.
+/// The memory limit for the keys collected while reading a topic once. If the keys exceed it, they
+/// are split by hash, and the topic is read once for each subset.
 const PASS_BYTES: usize = 64 << 20;
 
 /// Maximum number of keys in one batch.
 const BATCH: usize = 1_000;
 
-/// A batch of keys that the table no longer has, each with its partition. `None` follows the last
-/// batch.
+/// One message from the search for deleted rows: a batch of `(partition, key)` pairs, or `Ok(None)`
+/// when the search is finished.
 pub type Vanished = Result<Option<Vec<(i32, Bytes)>>, ConnectorError>;
 
-/// The search for the keys that one table no longer has.
+/// A search of a table's topic for the keys of rows that the latest snapshot did not contain, and
+/// that were therefore deleted.
 #[derive(Debug)]
 pub struct Search {
     topic: Arc<str>,
@@ -38,7 +40,8 @@ pub struct Search {
 }
 
 impl Search {
-    /// Prepares the search after a snapshot of `table` that began at this position and generation.
+    /// Prepares a search for the deleted rows of `table`. `position` and `generation` identify the
+    /// first record of the snapshot that has just completed.
     pub fn new(
         table: &TableSchema,
         topics: &TopicRegistry,
@@ -48,8 +51,10 @@ impl Search {
         Self { is_shared: topics.is_shared(&topic), topic, names, position, generation }
     }
 
-    /// Sends to `found` each key that was last written as a row of the table before the snapshot
-    /// began. The connector must not write to the topic during the search.
+    /// Reads the table's topic, and sends to `found` the key of each row whose latest record is
+    /// older than the snapshot.
+    ///
+    /// The connector must not write to the topic during the search.
     pub async fn run(self, store: Arc<dyn TaskStore>, found: mpsc::Sender<Vanished>) {
         let (hasher, mut shares) = (RandomState::new(), vec![(0_u64, 1_u64)]);
         while let Some((share, of)) = shares.pop() {
@@ -67,8 +72,8 @@ impl Search {
         let _ = found.send(Ok(None)).await;
     }
 
-    /// Reads the topic once, and returns the keys that the table no longer has among those that
-    /// `is_in_share` selects. Returns `None` if the selected keys do not fit into memory.
+    /// Reads the topic once, and returns the keys of deleted rows. Only keys for which
+    /// `is_in_share` is true are considered. Returns `None` if those keys exceed the memory limit.
     async fn pass(
         &self,
         store: &dyn TaskStore,

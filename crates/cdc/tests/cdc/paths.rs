@@ -92,8 +92,8 @@ fn kinds() -> Vec<(T, String)> {
     kinds
 }
 
-/// A generated column with its before and after cells. Each cell has a text, and a number that
-/// selects a value, NULL, absent or unchanged.
+/// A randomly generated column, with its value before and after a change. Each value has a text,
+/// and a number that chooses between that text, NULL, absent and unchanged.
 type Column = (ColumnSchema, [(String, u8); 2]);
 
 fn column() -> impl Strategy<Value = Column> {
@@ -127,8 +127,10 @@ fn row(columns: &[Column], image: usize, has_schema: bool) -> Vec<Cell<'_>> {
     cells.collect()
 }
 
-/// Returns true if the test may mark a cell as unchanged. Databases omit only long values, but
-/// Debezium's modes have a substitute for every type.
+/// Returns true if the test may mark a value of this type as unchanged.
+///
+/// Databases omit only long values, such as text. With Debezium's value formats (`has_modes`),
+/// every type has a substitute and is allowed.
 fn can_be_unchanged(kind: &T, has_modes: bool) -> bool {
     has_modes || matches!(kind, T::Text | T::Binary | T::Json | T::VariableDecimal)
 }

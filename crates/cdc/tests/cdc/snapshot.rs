@@ -1,4 +1,4 @@
-//! The snapshot engine, driven by a source that has only a list of keys.
+//! Tests of the snapshot engine, using a fake table whose rows are consecutive integers.
 
 use highwater_cdc::snapshot::{
     Progress, SnapshotEdge, SnapshotEngine, SnapshotMode, SnapshotSettings, Step,
@@ -11,7 +11,8 @@ enum Written {
     Row(u32),
 }
 
-/// Runs a snapshot from stored progress. Returns each record with its index and its progress.
+/// Snapshots a fake table of `rows` rows, resuming from the JSON progress `stored`. Returns each
+/// written record with its index and the progress after it.
 fn run(rows: u32, chunk_rows: usize, stored: &str) -> Vec<(Written, u64, String)> {
     let settings = SnapshotSettings {
         mode: SnapshotMode::Initial,

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::{Checkpoint, Scope, Store, failed};
 use crate::Error;
 
-/// Keeps each checkpoint in a file `CONSUMER@STREAM.pos`, and locks it until the store is dropped.
+/// A checkpoint store that keeps each checkpoint in a file named `CONSUMER@STREAM.pos`. A lock file
+/// keeps other consumers from using the checkpoint until the store is dropped.
 #[derive(Debug)]
 pub struct FileStore {
     folder: PathBuf,

@@ -13,8 +13,10 @@ pub use file::FileStore;
 use crate::Error;
 use crate::options::escaped;
 
-/// Stores one position for each scope. Use a [`FileStore`], a `rusqlite::Connection`, a
-/// `tokio_postgres::Client`, or one of your own.
+/// Durable storage for checkpoints, with one position for each pair of stream and consumer.
+///
+/// This crate implements the trait for [`FileStore`], `rusqlite::Connection` and
+/// `tokio_postgres::Client`. An application can also implement it.
 pub trait Store {
     /// Prepares the store to hold the checkpoint of `scope`. An existing checkpoint is not changed.
     fn enrol(&mut self, scope: &Scope) -> impl Future<Output = Result<(), Error>> + Send;
@@ -22,12 +24,13 @@ pub trait Store {
     /// Returns the last saved position, or an empty string if there is none.
     fn load(&mut self, scope: &Scope) -> impl Future<Output = Result<String, Error>> + Send;
 
-    /// Replaces `previous` with `pos` atomically and durably. Returns [`Error::CheckpointTaken`]
-    /// if another position is stored.
+    /// Replaces the stored position `checkpoint.previous` with `checkpoint.pos`, atomically and
+    /// durably. Returns [`Error::CheckpointTaken`] if the stored position is not
+    /// `checkpoint.previous`.
     fn save(&mut self, checkpoint: &Checkpoint) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
-/// Identifies a checkpoint.
+/// The stream name and consumer name that together identify a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scope {
     /// The name of the stream.
@@ -49,7 +52,7 @@ impl fmt::Display for Scope {
 pub struct Checkpoint {
     /// The stream and consumer that the checkpoint belongs to.
     pub scope: Scope,
-    /// The position that the store must hold before the transition.
+    /// The position that the store must still contain for the update to succeed.
     pub previous: String,
     /// The new position.
     pub pos: String,

@@ -5,15 +5,17 @@ use tokio_postgres::{Client, Transaction};
 use super::{Checkpoint, Scope, Store, failed};
 use crate::Error;
 
-/// Creates the table if it is missing. `IF NOT EXISTS` alone needs the CREATE privilege, and fails
-/// when two sessions run it at once.
+/// Creates the checkpoint table if it is missing.
+///
+/// A plain `CREATE TABLE IF NOT EXISTS` is not enough. It needs the CREATE privilege even if the
+/// table exists, and it can fail when two sessions run it at once.
 const CREATE: &str = "DO $$ BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
     PERFORM pg_advisory_xact_lock(hashtext('highwater_checkpoints'));
     CREATE TABLE IF NOT EXISTS highwater_checkpoints
         (stream text, consumer text, pos text NOT NULL, PRIMARY KEY (stream, consumer));
     END IF; END $$";
-/// Inserts the checkpoint's row if it is missing. If a killed consumer's commit on that row is
-/// still in progress, the statement waits for it.
+/// Inserts the checkpoint's row if it is missing. If a previous consumer process was killed while
+/// committing an update of that row, the statement waits for that transaction to end.
 const ADD: &str = "INSERT INTO highwater_checkpoints VALUES ($1, $2, '') ON CONFLICT DO NOTHING";
 const LOAD: &str = "SELECT pos FROM highwater_checkpoints WHERE stream = $1 AND consumer = $2";
 const SAVE: &str =

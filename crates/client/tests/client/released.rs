@@ -1,10 +1,12 @@
-//! Uses every public item of versions 0.1.0 and 0.2.0 with its signature, as an application could.
+//! Checks that the public API stays compatible with versions 0.1.0 and 0.2.0. This module uses
+//! every public item of those versions, and the check is that it compiles.
 //!
-//! The check is that this module compiles. Add the items of a new release, and do not edit or
-//! remove a line to make a change compile: that change would break applications.
+//! Add the items of each new release. Do not edit or remove a line to make a change compile,
+//! because that change would break applications.
 //!
 //! Struct literals and matches without a wildcard are deliberate. Applications can write them for
-//! types that are not `#[non_exhaustive]`, so a new field or variant there is a break too.
+//! any type that is not `#[non_exhaustive]`, so adding a field or variant to such a type is a
+//! breaking change too.
 
 use std::fmt::{Debug, Display};
 use std::path::{Path, PathBuf};
@@ -45,10 +47,11 @@ macro_rules! literal {
     };
 }
 
-/// Compiles only if the future can be spawned and has this output.
+/// Compiles only if the future is `Send` and its output type is `T`.
 fn resolves_to<T>(_: impl Future<Output = T> + Send) {}
 
-/// An application's own store. A new required method of [`Store`] would break it.
+/// A [`Store`] as an application would implement it. It stops compiling if the trait gains a
+/// required method.
 struct OwnStore;
 
 impl Store for OwnStore {

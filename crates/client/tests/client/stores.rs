@@ -1,4 +1,5 @@
-//! The contract of a store. `testing/e2e/libraries` tests the PostgreSQL store and the protocol.
+//! Tests of the file and SQLite checkpoint stores. The PostgreSQL store and the stream protocol are
+//! tested in `testing/e2e/libraries`.
 
 use highwater_client::{Checkpoint, Consumer, FileStore, Options, Scope, Store};
 use rusqlite::Connection;

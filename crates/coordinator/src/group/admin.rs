@@ -22,10 +22,11 @@ use crate::state_topic::writer::{NotWritten, Write};
 
 /// Kafka's name for the only supported group type.
 const CLASSIC: &str = "classic";
-/// First DescribeGroups version that returns `GROUP_ID_NOT_FOUND` (KIP-1043).
+/// The first DescribeGroups version that reports a missing group as `GROUP_ID_NOT_FOUND`
+/// (KIP-1043).
 const KNOWS_MISSING_GROUPS: i16 = 6;
 
-/// The offsets, and possibly the group, to delete.
+/// A planned deletion of a group's committed offsets, and optionally of the group itself.
 #[derive(Debug, Default)]
 struct Forget {
     /// Whether to delete the group itself, which must have no members.
@@ -92,8 +93,8 @@ impl GroupRegistry {
         waiting
     }
 
-    /// Deletes offsets of topics to which no member subscribes. Responds once the deletion is
-    /// durable.
+    /// Deletes the requested committed offsets of a group, except those of topics to which a member
+    /// still subscribes. Responds once the deletion is durable.
     pub fn delete_offsets(
         self: &Arc<Self>,
         request: OffsetDeleteRequest,
@@ -118,7 +119,8 @@ impl GroupRegistry {
         waiting
     }
 
-    /// Removes all groups' offsets for a deleted topic, and waits for those writes.
+    /// Deletes every group's committed offsets for a deleted topic, and waits until the tombstones
+    /// are written.
     pub async fn topic_deleted(self: &Arc<Self>, topic: &str) {
         self.settled().await;
         let mut going = Vec::new();
@@ -168,7 +170,7 @@ impl GroupRegistry {
         }
     }
 
-    /// Runs the expiry check periodically, forever.
+    /// Deletes expired offsets and groups every `retention_check_interval_ms`. Never returns.
     pub(super) async fn keep_expiring(self: Arc<Self>) {
         let every = u64::try_from(self.settings.retention_check_interval_ms).unwrap_or(1).max(1);
         let mut rounds = tokio::time::interval(std::time::Duration::from_millis(every));
@@ -180,9 +182,12 @@ impl GroupRegistry {
         }
     }
 
-    /// Deletes what `choose` selects. `choose` runs after all earlier writes are applied, and
-    /// memory is updated once the tombstones are durable. A group being deleted is `Dead`
-    /// meanwhile, so joins get a retriable error.
+    /// Deletes the committed offsets, and possibly the group, that the closure `choose` selects.
+    /// Passes the result to `done`.
+    ///
+    /// `choose` runs after all earlier writes are applied. The in-memory state is updated once the
+    /// tombstones are durable. Until then, a group that is being deleted is in state `Dead`, so
+    /// JoinGroup requests get a retriable error.
     fn forget<T: Send + 'static>(
         self: &Arc<Self>,
         group_id: String,
@@ -266,8 +271,8 @@ impl Slot {
         expired.group || !expired.offsets.is_empty()
     }
 
-    /// Returns the expired offsets, and selects the group too if it would have no members or
-    /// offsets left.
+    /// Selects the group's expired offsets for deletion. Also selects the group itself if it has no
+    /// members and no offsets would remain.
     fn expired(&self, retention_ms: i64, now: Now) -> Forget {
         let offsets = expiry::expired(&self.group, &self.offsets, retention_ms, now);
         let group = self.group.is_unused()
@@ -349,8 +354,8 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
     }
 }
 
-/// Describes a group that does not exist. Before version 6 it is reported as `Dead`, without an
-/// error.
+/// Builds the DescribeGroups entry for a group that does not exist. Its state is `Dead`. From
+/// version 6, the entry also has the error `GROUP_ID_NOT_FOUND`.
 fn missing(version: i16, group_id: String) -> DescribedGroup {
     let group_state = GroupState::Dead.name().to_owned();
     if version < KNOWS_MISSING_GROUPS {

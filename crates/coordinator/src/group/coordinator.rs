@@ -49,8 +49,9 @@ impl GroupCoordinator {
         &self.groups
     }
 
-    /// Stops the background tasks. Waiting requests get no response, and everything already
-    /// confirmed is durable.
+    /// Stops the group coordinator's background tasks. Requests that are still waiting get no
+    /// response. No acknowledged change is lost, because changes are acknowledged only once
+    /// durable.
     pub async fn shutdown(&self) {
         self.tasks.shutdown().await;
     }

@@ -20,7 +20,7 @@ pub(crate) fn describe() {
     describe_counter!("highwater_kafka_offset_commits_total", "Offsets committed");
 }
 
-/// Counts started generations.
+/// Adds the number of newly started group generations to the rebalance counter.
 pub(super) fn rebalances(generations: u64) {
     if generations > 0 {
         counter!("highwater_kafka_group_rebalances_total").increment(generations);

@@ -15,20 +15,21 @@ use super::registry::{GroupRegistry, Phase, Slot};
 use crate::CoordinatorError;
 use crate::state_topic::{StateEntry, StateTopic};
 
-/// Delay before retrying a failed load. The topic's partition may become available again.
+/// The delay before groups are loaded again after a failed load. A retry can succeed, because the
+/// `__consumer_offsets` partition may be only temporarily unavailable.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The groups and offsets read from the topic.
+/// The groups and committed offsets that were read from `__consumer_offsets`.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
     groups: BTreeMap<String, GroupMetadataValue>,
     offsets: BTreeMap<String, Offsets>,
-    /// Groups with offsets in an open transaction, by producer id.
+    /// Maps a producer id to the groups for which its open transaction has committed offsets.
     open: HashMap<i64, BTreeSet<String>>,
 }
 
 impl Loaded {
-    /// Reads the whole topic. Blocks on disk I/O.
+    /// Reads all groups and offsets from the state topic. Blocks on disk I/O.
     pub(crate) fn read(topic: &StateTopic) -> Result<Self, CoordinatorError> {
         let mut loaded = Self::default();
         topic.read_back(|entry| loaded.take(entry))?;

@@ -1,6 +1,9 @@
-//! The group coordinator: membership (`classic`), committed offsets (`offsets`) and the registry
-//! that connects them to the clock and to `__consumer_offsets`. Uses `state_topic`, never
-//! `transaction`.
+//! The group coordinator, which manages group membership and committed offsets.
+//!
+//! `classic` implements membership, and `offsets` implements committed offsets. `registry` runs
+//! their timers and stores their state in `__consumer_offsets`.
+//!
+//! Dependency rule: this module may import `state_topic`, but not `transaction`.
 
 mod admin;
 pub(crate) mod classic;

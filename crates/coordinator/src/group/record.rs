@@ -10,10 +10,11 @@ use highwater_protocol::stored::{
 use super::offsets::CommittedOffset;
 use crate::StateRecord;
 
-/// The record versions written: the newest that every Kafka since 2.3 reads (KIP-915).
+/// The schema version in which offset keys are written. All records use the newest versions that
+/// every Kafka release since 2.3 can read (KIP-915).
 const OFFSET_KEY: i16 = 1;
 const OFFSET_VALUE: i16 = 3;
-/// The only value version that has an expiry time.
+/// The schema version for an offset value with an expiry time. No other version has that field.
 const EXPIRING_OFFSET_VALUE: i16 = 1;
 const GROUP_KEY: i16 = 2;
 const GROUP_VALUE: i16 = 3;
@@ -91,7 +92,8 @@ mod tests {
         }
     }
 
-    /// The bytes follow Kafka's schemas: `OffsetCommitKey` 1, `OffsetCommitValue` 3 and 1.
+    /// The expected bytes follow Kafka's schemas: `OffsetCommitKey` version 1 and
+    /// `OffsetCommitValue` version 3. An offset with an expiry time uses value version 1.
     #[test]
     fn offset_record_matches_kafka_encoding() {
         let record = of_offset("g", "t", 3, Some(&offset(None)));
@@ -106,7 +108,8 @@ mod tests {
         assert_eq!(record.value.unwrap(), value.as_slice());
     }
 
-    /// `GroupMetadataKey` 2, `GroupMetadataValue` 3.
+    /// The expected bytes follow Kafka's schemas: `GroupMetadataKey` version 2 and
+    /// `GroupMetadataValue` version 3.
     #[test]
     fn group_record_matches_kafka_encoding() {
         let value = GroupMetadataValue {

@@ -1,5 +1,5 @@
-//! The registry of all groups. It connects their state machines to waiting requests, the clock and
-//! the state topic.
+//! The registry of all groups. It runs each group's state machine, sends the resulting responses,
+//! fires the timeouts and writes the group's state to `__consumer_offsets`.
 //!
 //! The request handlers are in `requests.rs`, `offsets/commits.rs` and `admin.rs`.
 
@@ -42,7 +42,7 @@ pub struct GroupRegistry {
 pub(crate) struct State {
     pub(crate) phase: Phase,
     pub(crate) slots: BTreeMap<String, Slot>,
-    /// Groups with offsets in an open transaction, by producer id.
+    /// Maps a producer id to the groups for which its open transaction has committed offsets.
     pub(crate) open: HashMap<i64, BTreeSet<String>>,
     /// Total resource use of all groups.
     pub(crate) total: ResourceUsage,
@@ -74,7 +74,7 @@ pub(crate) struct ResourceUsage {
 }
 
 impl ResourceUsage {
-    /// Updates a total after one of its parts changed from `before` to `after`.
+    /// Updates the total for all groups after one group's usage changed from `before` to `after`.
     fn replace(&mut self, before: Self, after: Self) {
         self.bytes = self.bytes - before.bytes + after.bytes;
         self.members = self.members - before.members + after.members;
@@ -87,10 +87,12 @@ impl ResourceUsage {
 pub(crate) struct Slot {
     pub(crate) group: Group,
     pub(crate) offsets: Offsets,
-    /// Whether the group has records in the topic. If so, it stays until the next expiry check even
-    /// when empty and without offsets, as in Apache Kafka.
+    /// Whether the group has records in `__consumer_offsets`.
+    ///
+    /// A stored group without members or offsets stays in memory until the next periodic expiry
+    /// check, as in Apache Kafka.
     pub(crate) is_stored: bool,
-    /// The group's current contribution to the total.
+    /// The resource use that is currently counted for this group in [`State::total`].
     counted: ResourceUsage,
     due: Option<i64>,
 }
@@ -129,7 +131,7 @@ impl State {
         }
     }
 
-    /// Returns a group's slot, creating it if necessary.
+    /// Returns the entry that holds a group and its offsets. Creates an empty group if none exists.
     pub(crate) fn slot(&mut self, group_id: &str, now: Now) -> &mut Slot {
         if !self.slots.contains_key(group_id) {
             self.slots.insert(group_id.to_owned(), Slot::new(Group::new(now)));
@@ -150,8 +152,10 @@ impl State {
         self.next_ticket
     }
 
-    /// Updates the totals and the deadline after a group changed, and drops the group if it is
-    /// unused. Returns the new deadline if it moved earlier.
+    /// Updates the resource totals and the timer queue after a group has changed. Removes the group
+    /// from memory if it is unused.
+    ///
+    /// Returns the group's next deadline if that is now earlier than the scheduled one.
     fn settle(&mut self, group_id: &str) -> Option<i64> {
         let slot = self.slots.get_mut(group_id)?;
         let extent = slot.extent(group_id);
@@ -180,7 +184,8 @@ impl State {
         }
     }
 
-    /// Removes and returns a group whose deadline has passed.
+    /// Removes the earliest deadline from the timer queue if it has passed, and returns the id of
+    /// its group.
     fn take_due(&mut self, now: Now) -> Option<String> {
         let (tick, _) = self.due.first()?;
         if *tick > now.tick_ms {
@@ -195,7 +200,8 @@ impl State {
 }
 
 impl GroupRegistry {
-    /// Creates an unloaded registry and its writer, which the caller must run.
+    /// Creates a registry whose groups are not loaded yet. Also returns the writer for
+    /// `__consumer_offsets`, which the caller must run as a task.
     pub(crate) fn new(log: Log, settings: GroupSettings, clock: Clock) -> (Arc<Self>, Writer) {
         let topic = StateTopic::new(log.clone(), CONSUMER_OFFSETS);
         let (write_queue, writer) = write_queue(topic.clone(), clock);
@@ -225,8 +231,8 @@ impl GroupRegistry {
         self.topic.partition().map(|_| (CONSUMER_OFFSETS, 0))
     }
 
-    /// Runs one state machine step on a group and applies its effects. Returns `None` if the group
-    /// does not exist.
+    /// Calls `run` on a group's state machine, then sends the resulting responses and queues the
+    /// resulting writes. Returns `None` if the group does not exist.
     pub(crate) fn step<T>(
         self: &Arc<Self>,
         state: &mut State,
@@ -307,7 +313,8 @@ impl GroupRegistry {
         }
     }
 
-    /// Processes expired deadlines and returns the next one.
+    /// Handles the expired timeouts of all groups. Returns the next deadline, in milliseconds on
+    /// the monotonic clock.
     fn pass(self: &Arc<Self>) -> Option<i64> {
         let mut state = self.state.lock();
         if state.phase != Phase::Ready {

@@ -15,17 +15,19 @@ use super::registry::{GroupRegistry, State};
 use crate::pending::Pending;
 use crate::state_topic::is_storable;
 
-/// First JoinGroup version in which a new member must rejoin with its assigned id (KIP-394).
+/// The first JoinGroup version in which a new member first receives only a member id, and must then
+/// join again with that id (KIP-394).
 const RETURNS_WITH_ID: i16 = 4;
-/// First JoinGroup version in which the leader can be told to skip the assignment (KIP-814).
+/// The first JoinGroup version whose response can tell the group leader not to compute new
+/// assignments (KIP-814).
 const SKIPS_ASSIGNMENT: i16 = 9;
 /// First SyncGroup version that must include the protocol type and name (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
-/// Maximum bytes of the client or instance id that prefixes a member id. The member id is 37 bytes
-/// longer and must fit in a stored string.
+/// Maximum length in bytes of the client id or instance id at the start of a member id. A hyphen
+/// and a UUID (37 bytes) follow, and the result must fit the 32,767-byte limit of a stored string.
 const LONGEST_NAME: usize = 32_000;
-/// Maximum number of protocols per member, because the group compares all members' protocols with
-/// each other.
+/// Maximum number of protocols that a member may offer. The limit bounds the cost of finding a
+/// protocol that all members support.
 const MOST_PROTOCOLS: usize = 100;
 
 impl GroupRegistry {

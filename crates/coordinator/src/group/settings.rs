@@ -1,10 +1,13 @@
 //! Limits and timeouts of groups.
 
-/// Settings that apply to all groups. Kafka's setting is cited where one exists.
+/// Settings that apply to all groups. A field's description names the equivalent Kafka setting, if
+/// there is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
+    /// The shortest session timeout that a member may request: Kafka's
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout_ms: i32,
+    /// The longest session timeout that a member may request: Kafka's
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout_ms: i32,
     /// `group.initial.rebalance.delay.ms`: the time that the first members of an empty group wait
@@ -20,10 +23,13 @@ pub struct GroupSettings {
     pub max_total_bytes: usize,
     /// Maximum number of committed offsets per group.
     pub max_offsets: usize,
+    /// Maximum size of the metadata string of a committed offset: Kafka's
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`, in milliseconds.
+    /// The time for which unused committed offsets are kept: Kafka's `offsets.retention.minutes`,
+    /// but in milliseconds.
     pub offsets_retention_ms: i64,
+    /// The interval between checks for expired offsets: Kafka's
     /// `offsets.retention.check.interval.ms`.
     pub retention_check_interval_ms: i64,
 }

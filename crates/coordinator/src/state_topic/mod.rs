@@ -1,4 +1,6 @@
-//! The compacted single-partition topic that stores a coordinator's state. Uses no other folder.
+//! The compacted single-partition topic that stores a coordinator's state.
+//!
+//! Dependency rule: this module must not import `group` or `transaction`.
 
 pub(crate) mod writer;
 
@@ -14,17 +16,19 @@ use highwater_protocol::records::{
 
 use crate::CoordinatorError;
 
-/// Bytes per read while loading state. A single batch may be larger, up to the topic's
-/// `max.message.bytes`.
+/// The number of bytes per read while a state topic is loaded. A read exceeds this size if one
+/// record batch is larger, up to the topic's `max.message.bytes`.
 const CHUNK: usize = 1 << 20;
 
-/// Settings of a state topic. The segment size is Kafka's `offsets.topic.segment.bytes`. Smaller
-/// segments are compacted sooner, so less is read at startup.
+/// The topic settings with which a state topic is created.
+///
+/// The segment size is Kafka's default for `offsets.topic.segment.bytes`. Small segments are
+/// compacted sooner, so less data is read at startup.
 const SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("highwater.flush", "durable"), ("segment.bytes", "104857600")];
 
-/// Returns true if `text` fits the 16-bit string length of state records. A longer string would be
-/// truncated and read back as a different one.
+/// Returns true if `text` is short enough for a state record, which stores string lengths as `i16`.
+/// A longer string would be truncated when it is stored.
 pub(crate) fn is_storable(text: &str) -> bool {
     i16::try_from(text.len()).is_ok()
 }
@@ -38,7 +42,8 @@ pub(crate) struct StateRecord {
     pub(crate) value: Option<Bytes>,
 }
 
-/// The producer whose transaction contains some records. They take effect with its commit marker.
+/// Identifies the producer in whose transaction state records are written. The records take effect
+/// when that transaction commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transaction {
     /// The producer id.
@@ -133,7 +138,8 @@ impl StateTopic {
         Ok(Written { partition, appended })
     }
 
-    /// Appends a transaction marker, like [`StateTopic::append`].
+    /// Appends a transaction's commit or abort marker. Blocks on disk I/O. The marker is durable
+    /// once [`Written::durable`] succeeds.
     ///
     /// # Errors
     /// Returns the log's error, in which case nothing was written.
@@ -165,10 +171,12 @@ impl StateTopic {
         })
     }
 
-    /// Passes every entry to `take`, oldest first, holding one chunk in memory. Blocks on the disk.
+    /// Reads the whole state topic and calls `take` for each entry, oldest first. Only one chunk of
+    /// the topic is in memory at a time. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The log's error, or else [`CoordinatorError::Unreadable`] for the first record that `take` rejects.
+    /// Returns the log's error if a read fails. Otherwise returns [`CoordinatorError::Unreadable`]
+    /// for the first record that `take` rejects.
     pub(crate) fn read_back(
         &self,
         mut take: impl FnMut(StateEntry) -> Result<(), String>,

@@ -1,5 +1,7 @@
-//! The single writer of a state topic. Entries are written and applied in submission order, and are
-//! applied only once they are durable. Entries that arrive during an fsync share the next one.
+//! The task that performs all queued writes to a state topic.
+//!
+//! Writes are appended in submission order. Each write's callback runs, in the same order, once the
+//! write is durable. Writes that are submitted during an fsync share the next fsync.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,21 +14,24 @@ use tokio::task::spawn_blocking;
 use crate::state_topic::{StateRecord, StateTopic, Transaction, Written};
 use crate::{Clock, CoordinatorError, Now};
 
-/// Maximum record bytes per batch, unless a single entry is larger. It is below the default
-/// `max.message.bytes`, so consumers can read the topic.
+/// Maximum bytes of records in a batch, unless a single write is larger. The limit is below the
+/// default `max.message.bytes`, so that ordinary consumers can read the state topic.
 const BATCH_BYTES: usize = 512 << 10;
-/// Maximum bytes in the write queue. Above it, offset commits get a retriable error.
+/// Maximum bytes in the write queue. While the queue is larger, offset commits get a retriable
+/// error.
 const WAITING_BYTES: usize = 64 << 20;
-/// Approximate memory use of an entry in bytes, excluding its records.
+/// Approximate memory overhead in bytes of a queued write, excluding its records.
 const ENTRY_BYTES: usize = 256;
 
 /// The content of a queued write.
 pub(crate) enum Write {
     /// Records to write atomically.
     Records(Vec<StateRecord>),
-    /// Records that are computed after all earlier entries have been applied.
+    /// A closure that builds the records to write. It runs only after all earlier writes have
+    /// completed, so it sees their effects.
     Late(Box<dyn FnOnce() -> Vec<StateRecord> + Send>),
-    /// Records of a transaction, written only if it is still open.
+    /// Records of a producer's transaction. They are written only if `still_open` confirms that the
+    /// transaction is open.
     InTransaction {
         transaction: Transaction,
         records: Vec<StateRecord>,
@@ -36,7 +41,8 @@ pub(crate) enum Write {
     Marker(EndMarker),
 }
 
-/// A queued write and its callback, which receives the offset of the first record or the error.
+/// A queued write and its completion callback. The callback receives the log offset of the first
+/// written record, or the error.
 pub(crate) struct Entry {
     pub(crate) write: Write,
     pub(crate) done: Done,
@@ -71,7 +77,7 @@ pub(crate) struct Writer {
 /// A batch being assembled from queued entries.
 struct Batch {
     content: Content,
-    /// Each entry's callback, with the index of its first record in the batch.
+    /// The callback of each write in the batch, paired with the index of that write's first record.
     done: Vec<(i64, Done)>,
 }
 
@@ -141,8 +147,10 @@ impl Writer {
         }
     }
 
-    /// Batches `first` with the entries queued after it. Stops at a `Late` entry, which must see
-    /// the earlier effects, and returns it separately.
+    /// Groups `first` and the writes queued after it into batches.
+    ///
+    /// Stops at a [`Write::Late`] entry and returns that entry separately, because its closure may
+    /// run only after the earlier writes have completed.
     fn gather(&mut self, first: Entry) -> (Vec<Batch>, Option<(Entry, usize)>) {
         let mut batches = Vec::new();
         let mut bytes = add(&mut batches, first);
@@ -181,7 +189,8 @@ impl Writer {
     }
 }
 
-/// Adds an entry to the last batch or a new one. Returns its size in bytes.
+/// Adds a queued write to the last batch, or starts a new batch for it. Returns the size of the
+/// write's records in bytes.
 fn add(batches: &mut Vec<Batch>, entry: Entry) -> usize {
     let Entry { write, done } = entry;
     match write {
@@ -232,7 +241,8 @@ fn size(records: &[StateRecord]) -> usize {
 }
 
 impl Content {
-    /// Appends the content. Returns `None` if it has no records. Blocks on disk I/O.
+    /// Appends the records or the transaction marker to the state topic. Returns `None` if there is
+    /// nothing to append. Blocks on disk I/O.
     fn append(&self, topic: &StateTopic, now: Now) -> Result<Option<Written>, CoordinatorError> {
         match self {
             Self::Records { records, .. } if records.is_empty() => Ok(None),

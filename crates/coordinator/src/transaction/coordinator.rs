@@ -1,9 +1,9 @@
 //! The transaction coordinator, which tracks each transactional id's producer and transaction
 //! state.
 //!
-//! Every response reflects state that is durable in `__transaction_state`. A separate task writes
-//! the markers of an ending transaction to all its partitions (see `markers.rs`), and resumes after
-//! a crash.
+//! A response is sent only after its state change is durable in `__transaction_state`. When a
+//! transaction ends, a separate task writes a commit or abort marker to each of its partitions (see
+//! `markers.rs`). That work is resumed after a crash.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -28,16 +28,19 @@ use crate::{CoordinatorError, GroupRegistry, StateRecord, StateTopic, Written};
 /// Name of the topic that stores the state of transactional ids.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// Maximum time that EndTxn waits for all markers. It then succeeds anyway, because the outcome is
-/// already durable. An earlier response would make the producer's next transaction hit a retriable
-/// error.
+/// Maximum time that an EndTxn request waits for the transaction's markers to be written.
+///
+/// After this time the request succeeds anyway, because the decision to commit or abort is already
+/// durable. Without the wait, the producer's next transaction would get a retriable error until the
+/// markers are written.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Delay before retrying to add a write's partitions to a transaction whose state is changing.
+/// The delay before [`TransactionCoordinator::add_for_write`] retries after
+/// `CONCURRENT_TRANSACTIONS`.
 const JOIN_BACKOFF: Duration = Duration::from_millis(5);
 
-/// Maximum time that a request waits for the state to load at startup before it gets a retriable
-/// error.
+/// Maximum time that a request waits at startup for the transaction state to load. After this time,
+/// the request gets a retriable error.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limits and intervals of the transaction coordinator.
@@ -50,8 +53,8 @@ pub struct TransactionsConfig {
     pub id_expiration: Duration,
     /// Maximum number of transactional ids.
     pub max_ids: usize,
-    /// Maximum memory in bytes for all transactional ids and their partitions. Usage is measured at
-    /// each sweep.
+    /// Maximum memory in bytes for all transactional ids and their partitions. Usage is measured
+    /// once per `sweep_interval`.
     pub max_total_bytes: usize,
     /// Interval between checks for timed-out transactions and idle ids.
     pub sweep_interval: Duration,
@@ -87,13 +90,15 @@ pub(crate) struct Shared {
     pub(crate) ids: Mutex<Option<Ids>>,
     /// Becomes true once the ids are loaded.
     pub(crate) loaded: watch::Sender<bool>,
-    /// Approximate memory use of the ids in bytes, as of the last sweep.
+    /// Approximate memory use of all transactional ids in bytes, measured once per
+    /// `sweep_interval`.
     pub(crate) bytes: AtomicUsize,
 }
 
 pub(crate) type Ids = HashMap<String, Arc<Entry>>;
 
-/// One transactional id in the map. Lock order: the map before an entry.
+/// A transactional id and its state, as stored in the map `Shared::ids`. Code that needs both locks
+/// must lock the map before it locks an entry.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) transactional_id: String,
@@ -109,8 +114,8 @@ impl Entry {
 }
 
 impl TransactionCoordinator {
-    /// Starts the coordinator. It loads its state in the background and completes the transactions
-    /// that were ending.
+    /// Starts the transaction coordinator. In the background, it loads its state and finishes each
+    /// commit or abort that the last shutdown interrupted.
     pub(crate) fn start(log: Log, groups: Arc<GroupRegistry>, config: TransactionsConfig) -> Self {
         let tasks = Tasks::new();
         let shared = Arc::new(Shared {
@@ -132,10 +137,14 @@ impl TransactionCoordinator {
         &self.shared.config
     }
 
-    /// Handles InitProducerId and returns the producer id and epoch. With a transactional id, the
-    /// previous owner is fenced, and the request gets a retriable error while that owner's
-    /// transaction is aborted. `resumes` identifies a producer that is recovering from an error
-    /// (KIP-360).
+    /// Handles InitProducerId and returns the producer id and epoch.
+    ///
+    /// With a transactional id, the producer that previously used the id is fenced. If that
+    /// producer has an open transaction, the request gets a retriable error until the transaction
+    /// is aborted.
+    ///
+    /// `resumes` is the current id and epoch of a producer that needs a new epoch to recover from
+    /// an error (KIP-360).
     ///
     /// # Errors
     /// Returns Kafka's error codes for this request.
@@ -181,8 +190,11 @@ impl TransactionCoordinator {
         .await
     }
 
-    /// Adds the partitions of a write to the producer's transaction (protocol version 2). Waits
-    /// briefly if the previous transaction is still completing.
+    /// Adds partitions to the producer's transaction on behalf of a Produce or TxnOffsetCommit
+    /// request.
+    ///
+    /// In transaction protocol version 2, clients do not send AddPartitionsToTxn first. The call
+    /// waits briefly if the producer's previous transaction is still completing.
     ///
     /// # Errors
     /// See [`Self::add_partitions`].
@@ -232,8 +244,8 @@ impl TransactionCoordinator {
         .await
     }
 
-    /// Handles EndTxn in protocol version 2, which also raises the epoch. Returns the producer of
-    /// the next transaction.
+    /// Handles EndTxn in transaction protocol version 2, where ending a transaction also raises the
+    /// producer's epoch. Returns the producer id and epoch for the next transaction.
     ///
     /// # Errors
     /// Returns Kafka's error codes for this request.
@@ -284,8 +296,8 @@ impl TransactionCoordinator {
         slot.verify(producer, &partition)
     }
 
-    /// Waits a limited time for the transactional ids to load. A normal startup finishes within
-    /// that time.
+    /// Waits until the transactional ids are loaded, but for at most one second. A normal startup
+    /// loads them within that time.
     pub async fn loaded(&self) {
         let mut loaded = self.shared.loaded.subscribe();
         let _ = timeout(LOAD_TIMEOUT, loaded.wait_for(|loaded| *loaded)).await;
@@ -301,7 +313,8 @@ impl TransactionCoordinator {
 }
 
 impl Entry {
-    /// Waits until this id has no transaction that is ending.
+    /// Waits until the markers of this transactional id's commit or abort are all written. Returns
+    /// at once if no commit or abort is in progress.
     async fn completion(&self) {
         loop {
             // Create the future before the check, so that no notification is missed.
@@ -316,7 +329,8 @@ impl Entry {
 }
 
 impl Shared {
-    /// Starts to complete a transaction that its producer ended, and waits a limited time for that.
+    /// Starts a task that writes the markers of a committed or aborted transaction. Waits up to
+    /// [`END_TIMEOUT`] for the transaction to complete.
     async fn write_markers(self: &Arc<Self>, entry: &Arc<Entry>, result: TransactionResult) {
         counters::ended(result);
         self.complete_later(entry);
@@ -346,7 +360,8 @@ impl Shared {
         ids.get(transactional_id).cloned().ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
     }
 
-    /// Checks that the memory limit allows another id or more partitions.
+    /// Fails with `POLICY_VIOLATION` if the transactional ids use more memory than
+    /// `max_total_bytes`.
     fn check_room(&self) -> Result<(), ErrorCode> {
         let most = self.config.max_total_bytes;
         if self.bytes.load(Ordering::Relaxed) <= most {
@@ -402,7 +417,7 @@ impl Shared {
         }
     }
 
-    /// Removes an id that never got a producer.
+    /// Removes a transactional id from memory if no producer id was ever assigned to it.
     fn drop_unused(&self, entry: &Arc<Entry>) {
         let mut ids = self.ids.lock();
         if let Some(ids) = ids.as_mut()
@@ -413,8 +428,10 @@ impl Shared {
         }
     }
 
-    /// Plans a change, writes it, and applies it once it is durable. Returns `None` if there was
-    /// nothing to write.
+    /// Changes a transactional id's state. `plan` computes the new state, which is written to
+    /// `__transaction_state` and applied in memory once it is durable.
+    ///
+    /// Returns the new state, or `None` if `plan` found nothing to change.
     pub(super) async fn change(
         self: &Arc<Self>,
         entry: Arc<Entry>,
@@ -464,7 +481,8 @@ impl Shared {
     }
 }
 
-/// Logs a storage error and returns its Kafka error code, which is all that the client receives.
+/// Logs a storage error and returns its Kafka error code. The details are logged because the client
+/// receives only the code.
 pub(crate) fn refused(error: &CoordinatorError) -> ErrorCode {
     tracing::error!(code = error.code(), %error, "could not store a transaction state change");
     error.kafka_code()

@@ -8,7 +8,8 @@ use highwater_protocol::ErrorCode;
 use super::coordinator::TransactionCoordinator;
 use super::metadata::{TransactionMetadata, TransactionState};
 
-/// The filters of a ListTransactions request. An empty set matches everything.
+/// The filters of a ListTransactions request. An empty set of states or producer ids does not
+/// filter.
 #[derive(Clone, Debug)]
 pub struct TransactionFilter {
     /// Transaction states to match, by Kafka's names.
@@ -21,14 +22,16 @@ pub struct TransactionFilter {
 }
 
 impl TransactionFilter {
-    /// Returns the requested state names that do not exist.
+    /// Returns the names in `states` that are not Kafka transaction states.
     pub fn unknown_states(&self) -> Vec<String> {
         let unknown = |name: &&String| !TransactionState::is_known(name);
         self.states.iter().filter(unknown).cloned().collect()
     }
 
-    /// Returns true if the filter matches. An id without a transaction has start time -1 and counts
-    /// as long-running, as in Apache Kafka.
+    /// Returns true if a transactional id's metadata passes the filter.
+    ///
+    /// An id without a transaction has start time -1, so it passes the duration filter, as in
+    /// Apache Kafka.
     fn wants(&self, stands: &TransactionMetadata, now_ms: i64) -> bool {
         let state = self.states.is_empty() || self.states.contains(stands.state.name());
         let producer =

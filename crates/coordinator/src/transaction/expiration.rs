@@ -20,7 +20,8 @@ use crate::{CoordinatorError, StateEntry};
 const FORGOTTEN_AT_ONCE: usize = 1000;
 
 impl Shared {
-    /// Loads the state, then sweeps periodically. Never returns.
+    /// Loads the transaction state, then periodically aborts timed-out transactions and expires
+    /// idle transactional ids. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         self.load().await;
         loop {
@@ -61,7 +62,8 @@ impl Shared {
         Ok(ids)
     }
 
-    /// Installs the loaded ids and resumes the transactions that were ending.
+    /// Makes the loaded transactional ids available to requests, and resumes each commit or abort
+    /// whose markers may not all be written.
     fn take_up(self: &Arc<Self>, ids: Ids) {
         let mut ending = Vec::new();
         for entry in ids.values() {
@@ -124,7 +126,8 @@ impl Shared {
         self.complete_later(&entry);
     }
 
-    /// Writes tombstones for the ids and, once these are durable, removes the ids from memory.
+    /// Deletes idle transactional ids. Writes their tombstones, and removes the ids from memory
+    /// once the tombstones are durable.
     async fn forget(self: &Arc<Self>, idle: &[Arc<Entry>]) {
         let records: Vec<_> =
             idle.iter().map(|entry| record::tombstone(&entry.transactional_id)).collect();

@@ -1,5 +1,5 @@
-//! Lets an operator end a hanging transaction: one that no coordinator knows but that still blocks
-//! a partition's readers.
+//! Lets an operator end a hanging transaction. A hanging transaction is open in a partition but
+//! unknown to the coordinator, so it blocks `read_committed` consumers indefinitely.
 
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ impl TransactionCoordinator {
     }
 }
 
-/// Maps an error on the offsets topic to the code that any other partition would return.
+/// Returns the Kafka error code for a failed marker write to `__consumer_offsets`. A log error gets
+/// the code that it would get in an ordinary topic.
 fn code(error: &CoordinatorError) -> ErrorCode {
     match error {
         CoordinatorError::Log(error) => error.kafka_code(),

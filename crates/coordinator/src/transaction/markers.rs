@@ -1,8 +1,10 @@
-//! Completes a transaction by writing a durable marker to each of its partitions.
+//! Completes a transaction by writing a durable commit or abort marker to each of its partitions.
 //!
-//! Writes are retried until they succeed, including on poisoned or offline partitions. Partitions
-//! of deleted topics are skipped. After a crash or error a marker may be written twice. Readers
-//! ignore the second one, because no transaction is open.
+//! Writes are retried until they succeed, even if a partition is offline or has had an I/O error.
+//! Partitions of deleted topics are skipped.
+//!
+//! After a crash or an error, a marker may be written twice. Readers ignore the second marker,
+//! because the first one already ended the transaction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +72,8 @@ impl Shared {
         }
     }
 
-    /// Writes the missing markers. Returns an error message if any of them failed.
+    /// Writes a commit or abort marker to each partition of the transaction that has none yet.
+    /// Returns an error message if a write failed.
     async fn mark_all(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
@@ -114,8 +117,8 @@ impl Shared {
         self.topic.existing().map_or(0, |partition| partition.watermarks_now().leader_epoch)
     }
 
-    /// Writes the marker for `__consumer_offsets` through the group coordinator, which also applies
-    /// the offsets.
+    /// Writes a transaction marker to `__consumer_offsets` through the group coordinator. The group
+    /// coordinator then applies or discards the offsets that the transaction committed.
     async fn end_offsets(&self, marker: EndMarker) -> Result<(), CoordinatorError> {
         match self.groups.end_transaction(marker).await {
             Err(CoordinatorError::Log(LogError::CoordinatorFenced { current, .. })) => {
@@ -139,8 +142,11 @@ impl Shared {
         }
     }
 
-    /// Records the transaction as complete without waiting for an fsync. If a crash loses the
-    /// record, the markers are written again. The producer's next change follows it in the log.
+    /// Appends the record that marks a transaction as complete, without waiting for an fsync.
+    ///
+    /// If a crash loses the record, the transaction's markers are only written again. The
+    /// producer's next state change comes later in the same log, so its fsync also covers this
+    /// record.
     async fn note_complete(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), String> {
         let (shared, noted) = (Arc::clone(self), Arc::clone(entry));
         let plan = |slot: &mut TransactionalId| Ok(slot.complete(now_ms()));
@@ -156,8 +162,8 @@ impl Shared {
     }
 }
 
-/// Returns true if no marker is needed: the topic was deleted, or an operator's marker with a newer
-/// epoch already ended the transaction.
+/// Returns true if `error` shows that the partition needs no transaction marker. Either the topic
+/// was deleted, or an operator already ended the transaction with a newer producer epoch.
 fn is_needless(error: &LogError) -> bool {
     if let LogError::InvalidProducerEpoch { .. } = error {
         tracing::error!(%error, "skipped a transaction marker");
@@ -166,8 +172,11 @@ fn is_needless(error: &LogError) -> bool {
     matches!(error, LogError::UnknownPartition { .. })
 }
 
-/// Appends a marker, adopting the partition's coordinator epoch if that is higher. There is no
-/// other coordinator, so a higher epoch comes from an operator or predates the state topic.
+/// Appends a transaction marker. If the partition has seen a higher coordinator epoch than the
+/// marker's, retries with that epoch.
+///
+/// This is safe because no other coordinator exists. A higher epoch can only come from a marker
+/// that an operator wrote, or from one that is older than the current `__transaction_state` topic.
 fn append(partition: &Partition, marker: EndMarker) -> Result<Appended, LogError> {
     match partition.append_marker(marker, now_ms()) {
         Err(LogError::CoordinatorFenced { current, .. }) => {

@@ -1,15 +1,17 @@
-//! The state machine of one transactional id.
+//! The state machine of one transactional id. Each method returns the next state and writes
+//! nothing.
 //!
-//! The rules are Kafka's. InitProducerId raises the epoch, and so does the coordinator when it
-//! aborts a transaction that a producer left open. In transaction protocol version 2 (KIP-890, part
-//! 2), every EndTxn raises it too, so that a delayed request cannot affect the next transaction.
-//! Each step returns the next state and writes nothing.
+//! The rules are Kafka's. InitProducerId raises the producer's epoch. The coordinator also raises
+//! the epoch when it aborts a transaction that a producer left open. In transaction protocol
+//! version 2 (KIP-890, part 2), every EndTxn raises the epoch, so that a delayed request cannot
+//! affect the next transaction.
 
 use std::collections::BTreeSet;
 
 use highwater_protocol::{ErrorCode, TopicPartition};
 
-/// The highest epoch given to a producer. `i16::MAX` is reserved for fencing it.
+/// The highest epoch that a producer receives. `i16::MAX` is reserved, so that the coordinator can
+/// still fence the producer by raising its epoch once more.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// The value for "no epoch" in Kafka's formats.
@@ -23,7 +25,7 @@ const NO_TIME: i64 = -1;
 pub struct Producer {
     /// The producer id.
     pub id: i64,
-    /// The producer epoch. A higher one fences lower ones.
+    /// The producer epoch. Once a higher epoch is issued, requests with a lower epoch are rejected.
     pub epoch: i16,
 }
 
@@ -53,7 +55,8 @@ pub enum TransactionState {
     CompleteAbort = 5,
 }
 
-/// State names that Apache Kafka accepts in filters but never reports.
+/// Transaction state names that a ListTransactions filter may contain, although Apache Kafka never
+/// reports these states.
 const UNSEEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 impl TransactionState {
@@ -87,7 +90,8 @@ impl TransactionState {
         Self::ALL.into_iter().find(|state| *state as i8 == id)
     }
 
-    /// Returns the decided outcome while markers are being written, and otherwise `None`.
+    /// Returns the transaction's outcome in the states `PrepareCommit` and `PrepareAbort`, in which
+    /// markers are being written. Returns `None` in any other state.
     pub(super) fn ending(self) -> Option<TransactionResult> {
         match self {
             Self::PrepareCommit => Some(TransactionResult::Commit),
@@ -101,8 +105,8 @@ impl TransactionState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Init {
     pub(crate) timeout_ms: i32,
-    /// The producer that requests a higher epoch to recover from an error (KIP-360). `None` for a
-    /// new producer, which fences the previous owner.
+    /// The current id and epoch of a producer that needs a higher epoch to recover from an error
+    /// (KIP-360). `None` for a new producer, which fences the transactional id's previous owner.
     pub(crate) resumes: Option<Producer>,
     pub(crate) now_ms: i64,
 }
@@ -112,13 +116,17 @@ pub(crate) struct Init {
 pub struct TransactionMetadata {
     /// The producer that currently owns the transactional id.
     pub producer: Producer,
-    /// The previous producer id, if the current id replaced it because its epochs were exhausted.
-    /// Otherwise the current id, or -1.
+    /// The producer id that was replaced because it ran out of epochs. If no id was just replaced,
+    /// this is the current producer id or -1.
     pub(crate) previous_id: i64,
-    /// The producer id that replaces this one when the ending transaction completes, if it used the last epoch.
+    /// The producer id to switch to once the current commit or abort completes. It is set only if
+    /// the current producer id has run out of epochs.
     pub(crate) next_id: Option<i64>,
-    /// The previous epoch, with which a producer may retry its epoch bump; or -1. It is not stored,
-    /// so after a restart that retry is rejected, as in Apache Kafka.
+    /// The producer's epoch before it was last raised, or -1. A producer that lost the
+    /// InitProducerId response may repeat the request with this epoch.
+    ///
+    /// This field is not stored, so a repeated request is rejected after a restart, as in Apache
+    /// Kafka.
     pub(crate) last_epoch: i16,
     /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
@@ -155,9 +163,13 @@ impl TransactionMetadata {
         }
     }
 
-    /// Applies InitProducerId. Returns `Empty` with the new producer's epoch or, if a transaction
-    /// is open, `PrepareAbort` with a fencing epoch that no producer receives. `new_id` allocates a
-    /// producer id when the epochs are exhausted.
+    /// Returns the state that follows an InitProducerId request.
+    ///
+    /// If no transaction is open, the state is `Empty` and has the epoch to give to the producer.
+    /// If a transaction is open, the state is `PrepareAbort` and has a raised epoch that fences the
+    /// old producer.
+    ///
+    /// `new_id` allocates a new producer id when the current one has run out of epochs.
     pub(super) fn init(
         &self,
         init: Init,
@@ -177,8 +189,10 @@ impl TransactionMetadata {
         }
     }
 
-    /// Returns true if `producer` may resume. The previous id qualifies if its epochs were
-    /// exhausted, because the response with the new id may have been lost.
+    /// Returns true if `producer` may request a new epoch for this transactional id.
+    ///
+    /// A producer id that was replaced because it ran out of epochs is accepted too. Its producer
+    /// may have lost the response that contained the new id.
     fn may_resume(&self, producer: Producer) -> bool {
         producer.id == self.producer.id
             || Some(producer.id) == self.next_id
@@ -283,8 +297,8 @@ impl TransactionMetadata {
         }
     }
 
-    /// Applies EndTxn. Returns `None` for a retry after the transaction completed with the same
-    /// result.
+    /// Returns the state that follows an EndTxn request. Returns `None` if the request is a retry
+    /// and the transaction has already completed with the same result.
     pub(super) fn end(
         &self,
         result: TransactionResult,
@@ -302,8 +316,11 @@ impl TransactionMetadata {
         }
     }
 
-    /// Ends the transaction and raises the epoch (protocol version 2). Returns None for a retry of the request
-    /// that ended the last transaction. `new_id` allocates a producer id when the epochs are used up.
+    /// Returns the state that follows an EndTxn request in transaction protocol version 2, which
+    /// also raises the epoch.
+    ///
+    /// Returns `None` if the request is a retry and its transaction has already completed. `new_id`
+    /// allocates a new producer id when the current one has run out of epochs.
     pub(super) fn end_and_bump(
         &self,
         producer: Producer,
@@ -334,8 +351,8 @@ impl TransactionMetadata {
         }))
     }
 
-    /// Returns true if the last transaction ended under this producer's epoch and no other has
-    /// started.
+    /// Returns true if `producer` is the id and epoch that ended the latest transaction. An EndTxn
+    /// request from that producer is then a retry.
     fn was_ended_by(&self, producer: Producer) -> bool {
         let next = self.next_producer();
         let follows = if producer.epoch == LAST_EPOCH {
@@ -359,8 +376,8 @@ impl TransactionMetadata {
         Self { state, updated_ms: now_ms, ..self.clone() }
     }
 
-    /// Returns the completed state, once every partition has its marker. Returns `None` if no
-    /// transaction is ending.
+    /// Returns the `CompleteCommit` or `CompleteAbort` state, to be stored once every partition has
+    /// its marker. Returns `None` if no commit or abort is in progress.
     pub(super) fn complete(&self, now_ms: i64) -> Option<Self> {
         let state = match self.state.ending()? {
             TransactionResult::Commit => TransactionState::CompleteCommit,

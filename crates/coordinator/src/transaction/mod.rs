@@ -1,5 +1,8 @@
-//! The transaction coordinator: transactional ids, their state in `__transaction_state`, and end
-//! markers. Uses `state_topic`, and `group` to end transactional offset commits.
+//! The transaction coordinator, which stores transactional ids in `__transaction_state` and writes
+//! commit and abort markers.
+//!
+//! This module depends on `state_topic`. It also calls `group` to apply or discard the offsets that
+//! a transaction committed.
 
 pub(crate) mod coordinator;
 pub(crate) mod counters;

@@ -18,8 +18,11 @@ const VERSION: i16 = 0;
 /// The schema version of a value that also stores the previous or the next producer id.
 const VERSION_WITH_IDS: i16 = 1;
 
-/// Maximum stored size of one transactional id's state, which must fit within `max.message.bytes`.
-/// It allows 200,000 partitions of one topic, or 4,000 topics with the longest names.
+/// Maximum size in bytes of one transactional id's state record, which must fit within
+/// `max.message.bytes`.
+///
+/// The limit allows a transaction with 200,000 partitions of one topic, or with 4,000 topics whose
+/// names have the maximum length.
 pub(super) const MAX_STATE_BYTES: usize = 1_000_000;
 
 /// A decoded record of `__transaction_state`.
@@ -136,7 +139,7 @@ mod tests {
         }
     }
 
-    /// The expected bytes are derived by hand from `TransactionLogKey.json` and
+    /// The expected bytes are derived from Kafka's schemas `TransactionLogKey.json` and
     /// `TransactionLogValue.json`.
     #[test]
     fn record_matches_kafka_encoding() {
@@ -157,7 +160,8 @@ mod tests {
         assert_eq!(value.unwrap()[..], expected.concat());
     }
 
-    /// Kafka's own parser reads the fixture with the same values.
+    /// Compares the encoded record with a fixture file. Apache Kafka's own parser decodes that file
+    /// to the values used here.
     #[test]
     fn a_change_of_producer_id_is_stored_in_version_1() {
         let metadata = TransactionMetadata {

@@ -46,7 +46,8 @@ impl TransactionalId {
         size_of::<Self>() + self.stands.as_ref().map_or(0, TransactionMetadata::bytes) + planned
     }
 
-    /// Returns true if the id was removed from the map, so the caller must look it up again.
+    /// Returns true if this entry was removed from the coordinator's map of transactional ids. The
+    /// caller must then look the id up again.
     pub(super) fn is_forgotten(&self) -> bool {
         self.forgotten
     }
@@ -69,7 +70,8 @@ impl TransactionalId {
         Ok(self.begin(next))
     }
 
-    /// Plans AddPartitionsToTxn. Returns `None` if there is nothing to write.
+    /// Makes the state that follows an AddPartitionsToTxn request the pending change, and returns
+    /// it for writing. Returns `None` if the state does not change.
     pub(crate) fn add(
         &mut self,
         producer: Producer,
@@ -80,7 +82,8 @@ impl TransactionalId {
         Ok(next.map(|next| self.begin(next)))
     }
 
-    /// Plans EndTxn. Returns `None` if there is nothing to write.
+    /// Makes the state that follows an EndTxn request the pending change, and returns it for
+    /// writing. Returns `None` if the state does not change.
     pub(super) fn end(
         &mut self,
         producer: Producer,
@@ -91,8 +94,8 @@ impl TransactionalId {
         Ok(next.map(|next| self.begin(next)))
     }
 
-    /// Like [`Self::end`], in protocol version 2. Also returns the producer of the next
-    /// transaction.
+    /// Handles EndTxn in transaction protocol version 2, which also raises the epoch. Returns the
+    /// producer id and epoch for the next transaction, and the new state to write, if any.
     pub(super) fn end_and_bump(
         &mut self,
         producer: Producer,
@@ -107,21 +110,24 @@ impl TransactionalId {
         Ok((next_producer, next.map(|next| self.begin(next))))
     }
 
-    /// Plans the abort of a timed-out transaction, which fences its producer.
+    /// If the open transaction has timed out, returns the state to write that aborts it and fences
+    /// its producer. That state becomes the pending change.
     pub(super) fn time_out(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
         let next = stands.is_timed_out(now_ms).then(|| stands.fenced(now_ms))?;
         Some(self.begin(next))
     }
 
-    /// Plans the completion of a transaction whose markers are all written.
+    /// Returns the completed state to write for a transaction whose markers are all written. That
+    /// state becomes the pending change.
     pub(super) fn complete(&mut self, now_ms: i64) -> Option<TransactionMetadata> {
         let stands = self.stands.as_ref().filter(|_| self.change.is_none())?;
         let next = stands.complete(now_ms)?;
         Some(self.begin(next))
     }
 
-    /// Removes a partition that has its marker or no longer exists.
+    /// Removes a partition from the set of partitions that still need the transaction's commit or
+    /// abort marker.
     pub(super) fn marked(&mut self, partition: &TopicPartition) {
         if let Some(stands) = self.stands.as_mut().filter(|stands| stands.state.ending().is_some())
         {
@@ -129,7 +135,8 @@ impl TransactionalId {
         }
     }
 
-    /// Plans a tombstone if the id has been idle since `since_ms`. Returns whether it did.
+    /// Starts deleting the transactional id if it has been idle since `since_ms`. Returns true if
+    /// the caller must now write the id's tombstone.
     pub(crate) fn expire(&mut self, since_ms: i64) -> bool {
         let idle = self.stands.as_ref().is_some_and(|stands| stands.is_idle(since_ms));
         if !idle || self.change.is_some() {
@@ -156,7 +163,8 @@ impl TransactionalId {
         self.change = None;
     }
 
-    /// Marks the id as removed if it is unused. Returns whether it is removed.
+    /// Marks the transactional id as removed if it has no producer and no pending change. Returns
+    /// true if the id is now marked as removed.
     pub(super) fn forget_unused(&mut self) -> bool {
         self.forgotten |= self.is_unused();
         self.forgotten

@@ -1,5 +1,5 @@
-//! Crashes the coordinator during random commits of several groups. Every acknowledged commit must
-//! survive, and no older offset may return.
+//! Crashes the coordinator while several groups commit random offsets. After each restart, every
+//! offset must be at least as new as the last acknowledged commit.
 
 use std::collections::BTreeMap;
 

@@ -103,7 +103,8 @@ async fn deleting_a_topic_deletes_its_offsets() {
     assert_eq!(rig.list(), [], "nothing else was known of them");
 }
 
-/// KIP-211.
+/// Committed offsets expire after the retention period unless a member subscribes to their topic.
+/// An empty group is deleted with its last offset (KIP-211).
 #[tokio::test]
 async fn unused_offsets_and_groups_expire() {
     let settings = GroupSettings {
@@ -125,7 +126,7 @@ async fn unused_offsets_and_groups_expire() {
     assert_eq!(rig.list(), []);
 }
 
-/// Apache Kafka also removes such groups in a periodic check.
+/// A group without members or offsets is removed by the periodic expiry check, as in Apache Kafka.
 #[tokio::test]
 async fn group_without_offsets_is_removed_at_the_next_expiry_check() {
     let settings = GroupSettings { retention_check_interval_ms: 10, ..GroupSettings::default() };

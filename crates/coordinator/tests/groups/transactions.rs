@@ -33,7 +33,8 @@ async fn put(rig: &Rig, partition: i32, offset: i64) {
     assert_eq!(sent, ErrorCode::NONE);
 }
 
-/// Returns the committed offset, and whether a `require_stable` fetch withholds it.
+/// Returns a partition's committed offset, and whether a fetch with `require_stable` gets
+/// `UNSTABLE_OFFSET_COMMIT` for it.
 fn seen(rig: &Rig, partition: i32) -> (i64, bool) {
     let offset = rig.offset("g", partition).committed_offset;
     let stable = rig.fetch("g", partition, true).error_code;

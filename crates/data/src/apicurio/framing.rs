@@ -1,4 +1,5 @@
-//! The places in which a record of Apicurio's converters carries the id of its schema.
+//! Reads and writes the schema id in records of Apicurio's converters. The id is in a header,
+//! before the Avro data, or in a JSON field.
 
 use std::borrow::Cow;
 
@@ -10,7 +11,7 @@ use crate::error::DataError;
 use crate::registry::apicurio::{IdKind, SchemaId};
 use crate::role::Role;
 
-/// The byte that precedes an id at the start of the data.
+/// The magic byte that starts a record's data when the schema id is embedded in the data.
 const MAGIC: u8 = 0;
 
 /// The only supported value of the `encoding` header.
@@ -44,13 +45,15 @@ impl Framing {
         }
     }
 
-    /// Returns true if a header of this name describes the schema of the key or value.
+    /// Returns true if `name` is one of the record headers in which Apicurio stores the schema id
+    /// or the encoding.
     pub(super) fn owns(self, name: &str) -> bool {
         let ids = [IdKind::Global, IdKind::Content].map(|kind| self.id_header(kind));
         ids.contains(&name) || name == self.encoding_header()
     }
 
-    /// Writes the id to `headers`, if they are used and available, and otherwise to `data`.
+    /// Writes the schema id as a record header if headers are enabled and `headers` is given.
+    /// Otherwise appends the id to `data`.
     pub(super) fn write(
         self,
         id: SchemaId,
@@ -107,7 +110,7 @@ impl Framing {
     }
 }
 
-/// A record of `ExtJsonConverter`.
+/// The JSON object that Apicurio's `ExtJsonConverter` writes: a schema id and a payload.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct JsonRecord<'a> {

@@ -31,10 +31,10 @@ pub(crate) const AVRO_CLASS: &str = "io.apicurio.registry.utils.converter.AvroCo
 /// The class name of Apicurio's JSON converter.
 pub(crate) const JSON_CLASS: &str = "io.apicurio.registry.utils.converter.ExtJsonConverter";
 
-/// The number of schemas that are cached in each direction.
+/// The capacity of each schema cache, for serialization and for deserialization.
 const CACHED_SCHEMAS: usize = 1_000;
 
-/// The language of a converter's data and schemas.
+/// The serialization format of an Apicurio converter: Avro or JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Language {
     Avro,
@@ -77,7 +77,7 @@ impl Stored {
     }
 }
 
-/// The registered schema with which values of a Connect schema are written.
+/// A schema in the registry and its id, as used to serialize the values of one Connect schema.
 #[derive(Clone, Debug)]
 struct Registered {
     id: SchemaId,
@@ -92,10 +92,11 @@ pub struct ApicurioConverter {
     client: Apicurio,
     json_writer: JsonConverter,
     json_reader: JsonConverter,
-    /// Registered schemas by topic and schema identity. Each entry holds its Connect schema, so
-    /// that the identity cannot be reused.
+    /// A cache of registered schemas, keyed by topic and the Connect schema's memory address. Each
+    /// entry keeps its Connect schema alive, so that the address cannot be reused.
     by_identity: Mutex<Cache<(String, usize), (Schema, Registered)>>,
-    /// Registered schemas by topic and text. Some transforms build a new schema for every record.
+    /// A cache of registered schemas, keyed by topic and schema text. It is needed because some
+    /// transforms build a new schema instance for every record.
     by_text: Mutex<Cache<(String, Arc<str>), Registered>>,
     by_id: Mutex<Cache<SchemaId, Stored>>,
 }
@@ -128,7 +129,8 @@ impl ApicurioConverter {
         self.language == Language::Avro && self.options.framing.owns(name)
     }
 
-    /// Serializes a value. Without `headers`, an Avro schema's id always precedes the data.
+    /// Serializes a value. If `headers` is `None`, the Avro schema id is written before the data
+    /// even if record headers are enabled.
     pub(crate) async fn write(
         &self,
         topic: &str,
@@ -189,10 +191,11 @@ impl ApicurioConverter {
         Ok(registered)
     }
 
-    /// Registers a schema, unless the artifact's latest version is the same schema in other words.
+    /// Registers a schema, unless the artifact's latest version is an equivalent schema. In that
+    /// case its id is reused.
     ///
-    /// Apicurio's own converter spells a schema differently. A new id would change the bytes of
-    /// keys that carry it, and so their partitions.
+    /// Apicurio's Java converter writes the same schema with different text. Registering it again
+    /// would give a new id, which would change the bytes of record keys and thus their partitions.
     async fn register(&self, artifact: &Artifact, own: Stored) -> Result<Registered, DataError> {
         let kind = self.options.framing.kind;
         if let Some(id) = self.client.ids_of(artifact).await?.map(|ids| ids.of_kind(kind)) {
@@ -208,8 +211,8 @@ impl ApicurioConverter {
         Ok(Registered { id, stored: own })
     }
 
-    /// Finds the version of an artifact that the options select, and checks that it describes
-    /// values of the schema `own`.
+    /// Looks up an existing schema version in the registry instead of registering one, and checks
+    /// that it is compatible with the record's schema `own`.
     async fn look_up(&self, artifact: &Artifact, own: &Stored) -> Result<Registered, DataError> {
         let mut ids = match self.options.fixes_version() {
             true => None,

@@ -56,7 +56,8 @@ const FIXED: &[(&str, &str)] = &[
     ("enhanced.avro.schema.support", "false"),
 ];
 
-/// Options that concern the Java client's caches, or how it splits a schema into artifacts.
+/// Options that are accepted but have no effect. They configure the Java client's caches, or how it
+/// splits a schema into artifacts.
 const IDLE: &[&str] = &[
     "apicurio.registry.check-period-ms",
     "apicurio.registry.cache-latest",
@@ -67,8 +68,8 @@ const IDLE: &[&str] = &[
     "schemas.cache.config",
 ];
 
-/// Options that published examples set although Apicurio has none of these names. They are reported
-/// as having no effect.
+/// Option names that appear in published examples but do not exist in Apicurio. They are accepted,
+/// and reported as having no effect.
 pub(crate) const MISSPELT: &[&str] = &["apicurio.use-id"];
 
 const STRATEGIES: &[&str] = &[
@@ -244,7 +245,8 @@ impl Options {
         self.config.flag(AUTO_REGISTER)
     }
 
-    /// Returns true if the options choose the version of a record's artifact.
+    /// Returns true if the options select the latest or a specific artifact version, so that the
+    /// registry is not searched by schema content.
     pub(super) fn fixes_version(&self) -> bool {
         self.config.flag(FIND_LATEST) || self.config.given(ARTIFACT_VERSION).is_some()
     }

@@ -8,7 +8,8 @@ use crate::logical::Logical;
 use crate::schema::{Schema, Type};
 use crate::value::{Map, Struct, Value};
 
-/// Number of zero-length values allowed, in addition to one for each node of the schema.
+/// The number of values that may be decoded beyond one per input byte and one per schema node. The
+/// allowance is for values that take no bytes, such as nulls.
 const FREE: usize = 1024;
 
 /// Decodes one value, which must use all of `bytes`.
@@ -20,7 +21,8 @@ pub(super) fn value(node: &Node, bytes: &[u8]) -> Result<Value, DataError> {
 
 struct Reader<'a> {
     rest: &'a [u8],
-    /// Remaining budget of values. Without it, an array of zero-length items could be endless.
+    /// The number of values that may still be decoded. The limit prevents a tiny input from
+    /// expanding to a huge array of zero-byte items.
     left: usize,
 }
 
@@ -172,8 +174,8 @@ impl<'a> Reader<'a> {
         Ok(row.into())
     }
 
-    /// Reads the non-null branch of a union. A record takes `schema`, the optional variant of its
-    /// own schema.
+    /// Decodes the non-null branch of a nullable union. If the branch is a record, the resulting
+    /// struct gets the optional Connect schema `schema`.
     fn optional(&mut self, other: &Node, schema: &Schema) -> Result<Value, DataError> {
         match (&other.shape, Logical::of(schema)) {
             (Shape::Record(parts), _) => self.record(schema, parts),

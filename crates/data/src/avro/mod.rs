@@ -1,6 +1,7 @@
-//! Avro support compatible with Confluent's AvroConverter. Connect schemas map to Avro schemas,
-//! with extra attributes for what Avro lacks, and values map to Avro binary data. Uses no other
-//! folder.
+//! Converts Connect schemas and values to Avro schemas and binary data, compatibly with Confluent's
+//! `AvroConverter`.
+//!
+//! Schema details that Avro cannot express are kept in extra attributes.
 
 mod decode;
 mod default;
@@ -34,7 +35,8 @@ impl AvroSchema {
         Self::linked(text, HashMap::new())
     }
 
-    /// Parses a schema that uses types which `references` defines, by full name.
+    /// Parses an Avro schema that refers to named types defined elsewhere. `references` maps each
+    /// such type's full name to its definition.
     pub(crate) fn linked(
         text: &str,
         references: HashMap<String, serde_json::Value>,
@@ -71,7 +73,8 @@ impl AvroSchema {
         Ok(out)
     }
 
-    /// Appends the bytes of a value. With `keep_null`, no default replaces null in an optional field.
+    /// Appends the Avro encoding of `value` to `out`. If `keep_null` is true, a null in an optional
+    /// field is written as null instead of the field's default.
     pub(crate) fn append(
         &self,
         value: &Value,

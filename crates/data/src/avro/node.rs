@@ -11,7 +11,7 @@ use crate::logical::Logical;
 use crate::schema::{Fields, Schema, Type};
 use crate::value::Value;
 
-/// The namespace of generated names.
+/// The Avro namespace for records whose names are generated, such as those of unnamed structs.
 pub(super) const NAMESPACE: &str = "io.confluent.connect.avro";
 /// The name given to an unnamed record.
 pub(super) const DEFAULT_NAME: &str = "ConnectDefault";
@@ -102,7 +102,8 @@ pub(super) fn parse(text: &str, references: HashMap<String, Json>) -> Result<Arc
 #[derive(Default)]
 struct Parser {
     names: HashMap<String, Option<Arc<Node>>>,
-    /// The referenced types that have not been used yet.
+    /// The definitions of external named types that the schema has not yet referred to, by full
+    /// name.
     references: HashMap<String, Json>,
     /// The number of types that enclose the one being parsed.
     nesting: usize,
@@ -402,8 +403,8 @@ fn logical(kind: Type, members: &Members<String, Json>) -> Result<Schema, DataEr
     })
 }
 
-/// Applies an Avro field's default to its schema. A parameter records that the default came from
-/// the field.
+/// Sets a Connect schema's default from an Avro field's `default` attribute. Also adds a schema
+/// parameter that marks the default as coming from the field.
 fn with_field_default(schema: Schema, json: &Json) -> Result<Schema, DataError> {
     let value = default::from_json(&schema, json)?;
     if *schema.default_value() == value && value != Value::Null {

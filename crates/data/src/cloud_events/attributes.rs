@@ -10,13 +10,15 @@ use crate::value::{Struct, Value};
 /// The fields of an envelope's `transaction` that become attributes.
 pub(super) const TRANSACTION_FIELDS: [&str; 3] = ["id", "total_order", "data_collection_order"];
 
-/// Returns a field of `source` as Java prints it, so a null is `null`.
+/// Returns a field of a change event's `source` struct as text, formatted as Java would. A null
+/// value gives the string `null`.
 pub(super) fn source_text(source: &Struct, name: &str) -> Result<String, DataError> {
     let missing = || DataError::unfit(format!("the record's source has no field {name:?}"));
     text::java(source.read(name, true).ok_or_else(missing)?)
 }
 
-/// Returns the fields of `source` that identify an event of this connector.
+/// Returns the names of the `source` fields that make up the CloudEvents `id` for this type of
+/// connector, such as `mysql`.
 pub(super) fn id_fields(connector: &str) -> Result<&'static [&'static str], DataError> {
     match connector {
         "postgresql" => Ok(&["name", "lsn", "txId", "sequence"]),

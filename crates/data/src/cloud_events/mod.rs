@@ -48,8 +48,8 @@ enum DataFormat {
     Avro { converter: Box<AvroConverter>, registry_urls: String },
 }
 
-/// A cache of derived schemas, keyed by the original schema's identity and a name. Each entry keeps
-/// the original alive, so that its identity is not reused.
+/// A cache of derived schemas, keyed by the original schema's memory address and a name. Each entry
+/// keeps the original alive, so that the address cannot be reused.
 #[derive(Debug)]
 struct DerivedSchemas(Mutex<Cache<(usize, String), [Schema; 2]>>);
 
@@ -74,7 +74,7 @@ impl DerivedSchemas {
     }
 }
 
-/// A record that becomes an event.
+/// A change event record that is being converted to a CloudEvent.
 struct Change<'a> {
     headers: &'a [Header],
     row: &'a Struct,
@@ -203,7 +203,8 @@ impl CloudEventsConverter {
         Ok(Some(Change { headers, row, source, operation, transaction, connector, id_fields }))
     }
 
-    /// Returns the data attribute: `before` and `after`, or all fields if the metadata is in headers.
+    /// Builds the CloudEvent's `data` attribute from the record's `before` and `after` fields. If
+    /// the change metadata is in record headers, the whole record value is used instead.
     fn data(&self, change: &Change<'_>) -> Result<(Schema, Value), DataError> {
         let name = if self.from_headers.data_name {
             text_header(change.headers, "dataSchemaName")?.to_owned()
@@ -230,7 +231,8 @@ impl CloudEventsConverter {
         Ok((schema, data))
     }
 
-    /// Returns the event. `avro_data` is the schema URL and the bytes of the data, if that is Avro.
+    /// Builds the CloudEvent's schema and value. If the `data` attribute is Avro, `avro_data` holds
+    /// its schema URL and its encoded bytes.
     fn event(
         &self,
         change: &Change<'_>,
@@ -283,7 +285,8 @@ impl CloudEventsConverter {
         Ok((schema, event))
     }
 
-    /// Lists the attributes in the order in which [`Self::event`] supplies their values.
+    /// Builds the CloudEvent's schema. Its fields must be in the order in which [`Self::event`]
+    /// supplies their values.
     fn event_schema(&self, source: &Struct, name: &str) -> Result<Schema, DataError> {
         let is_avro = matches!(self.data, DataFormat::Avro { .. });
         let text = Schema::new(Type::String);

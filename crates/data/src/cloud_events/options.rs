@@ -53,7 +53,8 @@ static NESTED: LazyLock<Vec<String>> = LazyLock::new(|| {
     json.chain(avro_converter::options().map(|name| format!("{AVRO_PREFIX}{name}"))).collect()
 });
 
-/// Returns all keys. The nested ones keep their types, so that passwords are masked.
+/// Returns the configuration keys of the CloudEvents converter and of its nested JSON and Avro
+/// converters. Nested keys keep their types, so that passwords are masked.
 pub(crate) fn all_keys() -> Vec<ConfigKey> {
     let nested = |prefix: &'static str, keys: Vec<ConfigKey>| {
         keys.into_iter().filter_map(move |key| {
@@ -88,10 +89,11 @@ pub(super) fn nested<T>(
     })
 }
 
-/// The parts of an event that are read from headers.
+/// Flags that select which parts of a CloudEvent are taken from record headers.
 #[derive(Debug)]
 pub(super) struct FromHeaders {
-    /// The `source`, `op` and `transaction` fields of the envelope.
+    /// Whether the `source`, `op` and `transaction` metadata is read from record headers instead of
+    /// the record value.
     pub(super) envelope: bool,
     pub(super) id: bool,
     pub(super) event_type: bool,

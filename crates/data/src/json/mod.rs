@@ -33,13 +33,14 @@ pub enum DecimalFormat {
 pub struct JsonOptions {
     /// Whether each value is wrapped in an envelope together with its schema.
     pub schemas_enable: bool,
-    /// Number of schemas cached in each direction.
+    /// The capacity of each schema cache, for serialization and for deserialization.
     pub schemas_cache_size: usize,
     /// The output format of decimals. See [`DecimalFormat`].
     pub decimal_format: DecimalFormat,
     /// Whether a null is read and written as the default of its schema.
     pub replace_null_with_default: bool,
-    /// The JSON schema of all values that are read. If set, the values have no envelope.
+    /// A fixed schema, as JSON text, for all values that are deserialized (`schema.content`). If
+    /// set, the input is a bare payload without the `schema` and `payload` envelope.
     pub schema_content: Option<String>,
 }
 
@@ -66,8 +67,8 @@ pub struct JsonConverter {
     fixed: Option<Schema>,
     /// Parsed schemas, by their JSON text.
     read: Mutex<Cache<Box<str>, Schema>>,
-    /// Serialized schemas, by schema identity. Each entry holds its schema, so that the identity
-    /// cannot be reused.
+    /// A cache of serialized schemas, keyed by each schema's memory address. Each entry keeps its
+    /// schema alive, so that the address cannot be reused.
     written: Mutex<Cache<usize, Written>>,
 }
 
@@ -119,10 +120,10 @@ impl JsonConverter {
         Ok(Some(out.into()))
     }
 
-    /// Returns a schema as the JSON that the converter writes beside a value.
+    /// Serializes a schema to the JSON that the converter writes in the envelope's `schema` field.
     ///
     /// # Errors
-    /// A default does not fit its schema.
+    /// Fails if a default value does not match its schema.
     pub fn schema_json(schema: &Schema) -> Result<String, DataError> {
         let text = Self::new(JsonOptions::default())?.schema_text(schema)?;
         Ok(String::from_utf8_lossy(&text).into_owned())
@@ -238,8 +239,8 @@ fn envelope(bytes: &[u8]) -> Result<(&RawValue, &RawValue), DataError> {
 
 fn members(text: &str) -> Result<Vec<(Cow<'_, str>, &RawValue)>, DataError> {
     use serde::de::{Deserializer, MapAccess, Visitor};
-    /// Maximum number of members kept. This many is enough to show that the object is not an
-    /// envelope.
+    /// The maximum number of object members to collect. An envelope has only two, so this many
+    /// suffice to reject a larger object.
     const ENOUGH: usize = 8;
     struct Members;
     #[derive(serde::Deserialize)]

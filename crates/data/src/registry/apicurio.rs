@@ -13,7 +13,7 @@ use crate::error::DataError;
 
 const MEDIA_TYPE: &str = "application/json";
 
-/// The group of an artifact that names none.
+/// The registry group to which an artifact belongs if no group is specified.
 pub(crate) const DEFAULT_GROUP: &str = "default";
 
 /// The maximum number of schemas that one schema may reference, directly or indirectly.
@@ -26,7 +26,7 @@ pub(crate) enum Version {
     Three,
 }
 
-/// The two series of numbers by which the registry identifies a schema.
+/// The two kinds of numeric id by which Apicurio Registry identifies a schema.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum IdKind {
     /// Identifies one version of one artifact.
@@ -58,7 +58,7 @@ impl SchemaId {
     }
 }
 
-/// Both ids of a registered schema.
+/// The global id and the content id of a registered schema.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Ids {
@@ -210,7 +210,7 @@ impl Apicurio {
         parsed(call, &self.registry.body(call).await?)
     }
 
-    /// Like [`Self::json`], but returns `None` if the registry responds with 404.
+    /// Sends a request to the registry and parses the JSON response. Returns `None` for status 404.
     async fn find<T: DeserializeOwned>(&self, call: &Call) -> Result<Option<T>, DataError> {
         match self.registry.respond(call).await? {
             (StatusCode::NOT_FOUND, _) => Ok(None),

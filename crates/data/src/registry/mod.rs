@@ -1,6 +1,8 @@
-//! A client of Confluent's schema registry API, and in `apicurio` of Apicurio's. It looks up a
-//! schema's id and an id's schema. The converters cache both, so each request can use a new
-//! connection. It may use only `error`.
+//! HTTP clients for Confluent Schema Registry and Apicurio Registry, which look up schema ids and
+//! schemas.
+//!
+//! The converters cache the results, so requests are rare and each can use a new connection. This
+//! module may depend only on `error`.
 
 pub(crate) mod apicurio;
 mod exchange;
@@ -109,8 +111,8 @@ impl Registry {
         }
     }
 
-    /// Sends a request to each server in turn, with retries, and returns the first definite
-    /// response.
+    /// Sends a request to each registry server in turn, with retries, and returns the first
+    /// response that is not a transient failure.
     async fn respond(&self, call: &Call) -> Result<(StatusCode, Bytes), DataError> {
         let mut backoff = self.backoff.clone();
         let mut why = String::new();

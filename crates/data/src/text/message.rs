@@ -1,7 +1,8 @@
-//! Row data and names inside messages for operators.
+//! Marks row data in messages for operators, so that it can be hidden from users who may not read
+//! it.
 //!
-//! A message marks each key or value that it quotes with [`row_data`]. The marks travel with the text
-//! through statuses and findings, and the HTTP listener resolves them for each user.
+//! A message wraps each key or value that it quotes with [`row_data`]. The markers stay in the text
+//! until the HTTP listener shows or hides the data, depending on the user.
 
 use std::fmt::Display;
 
@@ -38,7 +39,8 @@ pub fn hide_row_data(message: &str) -> String {
     replace(message, |_| ROW_DATA_HIDDEN)
 }
 
-/// Returns true if a message that is split after `head` would be split inside row data.
+/// Returns true if `head`, the first part of a message, ends inside marked row data. The message
+/// must not be split there.
 pub fn ends_in_row_data(head: &str) -> bool {
     head.rfind(ROW_DATA_START) > head.rfind(ROW_DATA_END)
 }

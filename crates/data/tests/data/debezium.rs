@@ -17,8 +17,8 @@ use serde_json::{Value as Json, json};
 
 use crate::registry::{Answer, MockRegistry};
 
-/// The registry URL in the recorded test cases. It is as long as the mock's URL with a five-digit
-/// port, so Avro's length prefixes stay the same.
+/// The registry URL in the recorded test cases. It has the same length as the mock registry's URL,
+/// so substituting one for the other leaves Avro's length prefixes valid.
 const RECORDED_URL: &str = "http://registry.test:1";
 
 fn lines() -> impl Iterator<Item = Json> {

@@ -52,7 +52,7 @@ fn each_part_of_the_identity_changes_the_id() {
     }
 }
 
-/// Receivers store ids, so an upgrade must not change them.
+/// Checks that idempotency keys do not change between releases, because receivers store them.
 #[test]
 fn ids_are_fixed() {
     let ids = [STREAMED, ""].map(|hw| message(record(hw, KEY, "{}"), "a").id);

@@ -13,7 +13,8 @@ enum Step {
         bytes: usize,
     },
     Take,
-    /// Completes the first messages of a batch in flight, as a split batch does.
+    /// Marks the first messages of an in-flight batch as delivered, as happens when a batch is
+    /// split.
     Complete {
         batch: usize,
         count: usize,
@@ -42,7 +43,8 @@ fn message(partition: i32, offset: i64, order_key: Option<u64>, bytes: usize) ->
     Message { id: String::new(), order_key, json: vec![0; bytes].into(), record }
 }
 
-/// A message in the model. Offsets are unique across partitions.
+/// An undelivered message in the test's reference model of the queue. Its offset is unique across
+/// all partitions.
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     partition: i32,
@@ -62,12 +64,14 @@ struct Model {
     pending: Vec<Pending>,
     in_flight: Vec<Batch>,
     taken: BTreeSet<i64>,
-    /// The highest offset taken, and whether the partition drains.
+    /// For each partition, the highest offset taken for sending, and whether `Queue::drain` was
+    /// called for the partition.
     partitions: [Option<(i64, bool)>; 2],
 }
 
 impl Model {
-    /// Returns true if the message may be sent after the messages with these offsets.
+    /// Returns true if `message` may be sent in a batch in which it follows the messages at the
+    /// offsets `after`.
     fn may_send(&self, message: Pending, after: &[i64]) -> bool {
         let (highest, is_draining) = self.partitions[message.partition as usize].unwrap();
         let mut earlier = self.pending.iter().filter(|it| it.must_precede(message));

@@ -6,7 +6,8 @@ use crate::admin::{TOPIC_RESOURCE, check_existing, silent};
 use crate::network::cluster::{Cluster, Failure};
 use crate::{Admin, KafkaError};
 
-/// Values of `config_operation` in IncrementalAlterConfigs.
+/// The `config_operation` value that sets a configuration key in an IncrementalAlterConfigs
+/// request.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 

@@ -110,8 +110,10 @@ impl Admin {
         coordinator.persist(|| delete(&coordinator, group)).await
     }
 
-    /// Removes the dynamic members that Highwater's own client created, without waiting for their
-    /// sessions to expire. The caller must know that their process has ended.
+    /// Removes the non-static group members that Highwater's own Kafka client created, without
+    /// waiting for their sessions to expire.
+    ///
+    /// Call this only if the process that ran those members has ended.
     ///
     /// # Errors
     /// Fails if the cluster rejects a request or is unreachable.

@@ -84,8 +84,8 @@ fn volumes(broker: &str, answer: &DescribeLogDirsResponse) -> Vec<Volume> {
     known.collect()
 }
 
-/// Checks a response for errors. Before version 3 there is no top-level error code, and an
-/// unauthorized client receives an empty list of directories.
+/// Checks a DescribeLogDirs response for errors. Before version 3, the response has no top-level
+/// error code, and an unauthorized client receives an empty list of directories.
 fn check(answer: &DescribeLogDirsResponse) -> Result<(), Failure> {
     let code = match answer.error_code {
         code if !code.is_ok() => code,
@@ -95,8 +95,8 @@ fn check(answer: &DescribeLogDirsResponse) -> Result<(), Failure> {
     Err(Failure::Final(refused("get topic sizes".to_owned(), code, None)))
 }
 
-/// Merges a response's partition sizes into `largest`. A response omits the partitions of
-/// unreadable directories.
+/// Updates `largest`, the size of each partition's largest replica, from one broker's
+/// DescribeLogDirs response. The response omits partitions in unreadable directories.
 fn note(answer: &DescribeLogDirsResponse, largest: &mut BTreeMap<(String, i32), u64>) {
     for topic in answer.results.iter().flat_map(|folder| &folder.topics) {
         for partition in topic.partitions.iter().filter(|partition| !partition.is_future_key) {

@@ -1,5 +1,6 @@
-//! The admin client: topics, configurations, groups and transactions. It may use every other
-//! folder.
+//! The admin client, which manages topics, configurations, groups and transactions.
+//!
+//! Dependency rule: this module may import any other module of the crate.
 
 pub(super) mod alter_topic;
 mod fencing;
@@ -30,8 +31,7 @@ const CHANGE_TIMEOUT_MS: i32 = 30_000;
 /// Maximum wait for all partitions of a new topic to have a leader.
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// Topic setting of the embedded log that controls when writes are synced. `DURABLE` is its
-/// strictest value.
+/// Name of the topic setting that controls when the embedded log syncs writes to disk.
 const FLUSH: &str = "highwater.flush";
 /// Prefix of the settings that only the embedded log supports.
 const INTERNAL_SETTING_PREFIX: &str = "highwater.";
@@ -40,7 +40,8 @@ const DURABLE: &str = "durable";
 /// Resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// `config_source` of a topic-level override in DescribeConfigs.
+/// The `config_source` code with which a DescribeConfigs response marks a setting that is
+/// overridden for the topic.
 const TOPIC_CONFIG_SOURCE: i8 = 1;
 
 /// Specification of a topic to create.
@@ -57,7 +58,8 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// Returns a topic with one partition and the cluster's defaults for everything else.
+    /// Returns the specification of a topic with one partition, the default replication factor and
+    /// no configuration overrides.
     pub fn of_one(name: &str) -> Self {
         Self { name: name.to_owned(), partitions: 1, replication: -1, configs: BTreeMap::new() }
     }
@@ -130,11 +132,12 @@ impl Admin {
         Ok(made)
     }
 
-    /// Creates a topic whose acknowledged writes are durable (rule L1). Returns `Ok(false)` if it
-    /// already exists.
+    /// Creates a topic whose writes are acknowledged only once they are durable. Returns
+    /// `Ok(false)` if the topic already exists.
     ///
-    /// Apache Kafka rejects the embedded log's settings and relies on replication for durability.
-    /// In that case the topic is created without those settings.
+    /// On Highwater's embedded log, this sets `highwater.flush=durable`. Apache Kafka rejects
+    /// `highwater.*` settings and relies on replication instead, so there the topic is created
+    /// without them.
     ///
     /// # Errors
     /// Fails if the cluster rejects the request or is unreachable.
@@ -225,8 +228,8 @@ impl Admin {
         answer.cluster_id.ok_or_else(|| KafkaError::Unsupported { what: "cluster ids".to_owned() })
     }
 
-    /// Checks that the cluster supports every API version that this client needs. The minimum is
-    /// Kafka 2.8, because stored read positions contain topic ids.
+    /// Checks that the cluster supports every API version that this client needs. Kafka 2.8 or
+    /// later is required, because Highwater stores topic ids with its read positions.
     ///
     /// # Errors
     /// Returns [`KafkaError::Unsupported`] naming the missing feature, or the error of the failed
@@ -261,7 +264,7 @@ impl Admin {
     }
 }
 
-/// Checks the minimum required version of each API.
+/// Fails if the cluster does not support the minimum version of an API that this client needs.
 async fn missing(cluster: &Cluster) -> Result<(), Failure> {
     const TOPIC_IDS: i16 = 10;
     const DEFAULT_REPLICATION: i16 = 4;
@@ -276,8 +279,8 @@ async fn missing(cluster: &Cluster) -> Result<(), Failure> {
     cluster.needs::<OffsetForLeaderEpochRequest>(2, "leader epochs").await
 }
 
-/// Returns true if at least `partitions` partitions have a leader. For -1 (the cluster's default),
-/// all partitions must have one, and there must be at least one partition.
+/// Returns true if at least `partitions` partitions of the topic have a leader. If `partitions` is
+/// -1, the topic must have partitions and all of them must have a leader.
 fn is_led(topic: &MetadataResponseTopic, partitions: i32) -> bool {
     let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0).count();
     led >= usize::try_from(partitions).unwrap_or_else(|_| topic.partitions.len().max(1))
@@ -384,7 +387,8 @@ async fn describe_config(cluster: &Cluster, name: &str) -> Result<DescribeConfig
     Ok(told)
 }
 
-/// Like [`check`], but an unknown topic is a non-retriable error.
+/// Converts a broker's error code into a result, for a request about a topic that must exist.
+/// `UNKNOWN_TOPIC_OR_PARTITION` is therefore a permanent failure and is not retried.
 fn check_existing(
     code: ErrorCode,
     message: Option<&str>,
@@ -396,7 +400,7 @@ fn check_existing(
     }
 }
 
-/// Returns the failure for a response that omits the requested resource.
+/// Builds the error for a broker's response that has no entry for the requested resource `name`.
 fn silent(api: &str, name: &str) -> Failure {
     let detail = format!("{name} is missing from the response");
     Failure::Final(KafkaError::Malformed { what: format!("the {api} response"), detail })

@@ -1,5 +1,6 @@
-//! Parses client security settings, named as in Kafka's Java clients or librdkafka. It may use
-//! `security`.
+//! Parses client security settings, which are named as in Kafka's Java clients or in librdkafka.
+//!
+//! Dependency rule: this module may import the `security` module.
 
 pub mod properties;
 
@@ -13,7 +14,8 @@ use highwater_config::{files, nearest};
 /// Maximum size of a client properties file, in bytes.
 const FILE_LIMIT: u64 = 1 << 20;
 
-/// Upper bound on the length of a client setting's name.
+/// Maximum length of an unknown property key that an error message may quote. A longer key could be
+/// part of a secret.
 const LONGEST_NAME: usize = 64;
 
 /// Maximum number of unknown settings that an error lists individually.
@@ -49,7 +51,8 @@ const KNOWN: [&str; 23] = [
 /// Settings that are unrelated to security and are accepted but ignored.
 const IGNORED_SETTINGS: [&str; 3] = ["bootstrap.servers", "client.id", "client.dns.lookup"];
 
-/// Settings that supply the client certificate and key separately.
+/// Settings that supply the client certificate and private key separately, instead of in one
+/// keystore file.
 const SEPARATE: [&str; 6] = [
     "ssl.keystore.certificate.chain",
     "ssl.certificate.location",
@@ -67,7 +70,8 @@ const PROTOCOLS: [(&str, bool, bool); 4] = [
     ("SASL_SSL", true, true),
 ];
 
-/// All problems found in the client settings. Contains no secrets.
+/// An error that lists every problem found in the client's security settings. Its messages contain
+/// no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", problems.join("; "))]
 pub struct SecurityError {
@@ -164,8 +168,11 @@ impl Settings {
         Security { tls: tls.then(|| self.tls()), sasl: if sasl { self.sasl() } else { None } }
     }
 
-    /// Rejects settings that start with `prefix` unless `counts` is true, which means that the
-    /// security protocol uses them. A user who sets a password expects it to be used.
+    /// Reports an error for a setting that starts with `prefix`, such as `sasl.`, if the security
+    /// protocol does not use such settings. `counts` is true if the protocol uses them.
+    ///
+    /// Ignoring the setting would be misleading. For example, a user who sets `sasl.password`
+    /// expects the client to authenticate.
     fn refuse_idle(&mut self, protocol: &str, prefix: &str, counts: bool) {
         let idle = self.values.keys().find(|key| key.starts_with(prefix)).cloned();
         if let (Some(key), false) = (idle, counts) {
@@ -176,7 +183,8 @@ impl Settings {
         }
     }
 
-    /// Rejects two settings that configure the same thing, because one would be ignored.
+    /// Reports an error if the alternative settings `first` and `second` are both present, because
+    /// one would be ignored.
     fn refuse_both(&mut self, first: &str, second: &str) {
         if self.given(first).and(self.given(second)).is_some() {
             self.wrong(format!(
@@ -296,8 +304,8 @@ impl Settings {
         chain.zip(key)
     }
 
-    /// Returns the PEM source from whichever of `settings` is set. Each flag is true if the setting
-    /// is a file path.
+    /// Returns the PEM text or file given by one of several alternative settings. Each element of
+    /// `settings` is a setting name and whether its value is a file path.
     fn pem(&mut self, settings: &[(&'static str, bool)]) -> Option<Pem> {
         let given = settings.iter().filter_map(|(setting, is_file)| {
             let value = self.given(setting)?;
@@ -315,8 +323,11 @@ impl Settings {
         given.into_iter().next()
     }
 
-    /// Returns whether to verify the host name. The default is `https`, as in Java. An empty value
-    /// or librdkafka's `none` disables verification.
+    /// Returns whether to verify the broker's host name, according to
+    /// `ssl.endpoint.identification.algorithm`.
+    ///
+    /// Verification is on by default, as in Java. An empty value or librdkafka's `none` turns it
+    /// off.
     fn verify_host(&mut self) -> bool {
         const SETTING: &str = "ssl.endpoint.identification.algorithm";
         match self.values.get(SETTING).map(|value| value.trim()) {
@@ -333,15 +344,18 @@ impl Settings {
     }
 }
 
-/// Returns `key` for display only if it looks like a setting name. The lines of a multi-line
-/// private key or password also parse as settings and must not be shown.
+/// Returns `key` for an error message if it looks like a setting name, and otherwise a placeholder.
+///
+/// The properties parser can mistake a line of a multi-line private key or password for a key. Such
+/// a line must not appear in the message.
 fn shown(key: &str) -> &str {
     let is_word = |sign: char| sign.is_ascii_lowercase() || matches!(sign, '.' | '-' | '_');
     let is_name = key.len() <= LONGEST_NAME && key.contains('.') && key.chars().all(is_word);
     if is_name { key } else { "a line that does not begin with the name of a setting" }
 }
 
-/// Returns the commands that convert a Java store to PEM.
+/// Returns the shell commands that convert a Java keystore or truststore to PEM, for an error
+/// message.
 fn conversion(is_trust: bool, kind: &str, file: &str) -> String {
     let stem = Path::new(file).with_extension("").display().to_string();
     if is_trust {

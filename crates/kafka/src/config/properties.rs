@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// Whitespace characters of the format. Others, such as a no-break space, are part of the value.
+/// The characters that Java properties files treat as whitespace. Other spaces, such as a no-break
+/// space, are ordinary characters.
 const BLANK: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// Parses `key=value`, `key: value` and `key value` lines. Supports `#` and `!` comments, backslash
@@ -24,7 +25,8 @@ pub struct Entry {
     pub key: String,
     /// The unescaped value.
     pub value: String,
-    /// Whether a backslash that escapes nothing was dropped, as in `\d+` or `C:\data`.
+    /// True if the parser dropped a backslash that was not part of a known escape sequence, as in
+    /// `\d+` or `C:\data`.
     pub lost_backslash: bool,
 }
 

@@ -75,8 +75,8 @@ mod tests {
         pairs.iter().map(|(topic, count)| ((*topic).to_owned(), *count)).collect()
     }
 
-    /// The example from the Java class's documentation: two members and two topics of three
-    /// partitions.
+    /// Uses the example from the documentation of Java's `RangeAssignor`: two members, and two
+    /// topics with three partitions each.
     #[test]
     fn first_members_get_the_extra_partition_of_each_topic() {
         let members = vec![member("c1", None, &["t0", "t1"]), member("c0", None, &["t0", "t1"])];

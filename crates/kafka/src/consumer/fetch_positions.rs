@@ -17,8 +17,10 @@ struct FetchPosition {
     /// Records that were fetched but not yet returned by a poll.
     waiting: VecDeque<ReadRecord>,
     edges: watch::Receiver<Watermarks>,
-    /// Whether a fetch must confirm that `next_fetch` is in range. Set after a seek and after each
-    /// watermark change, because a truncated log could otherwise grow past the offset unnoticed.
+    /// True if a fetch must still confirm that the offset `next_fetch` exists in the partition.
+    ///
+    /// It is set after a seek and after each watermark change. Otherwise a truncated log could grow
+    /// past that offset again without the consumer noticing the truncation.
     unproven: bool,
     /// Whether the partition was deleted.
     gone: bool,
@@ -40,7 +42,8 @@ impl FetchPosition {
 #[derive(Debug, Default)]
 pub(super) struct FetchPositions {
     held: BTreeMap<TopicPartition, FetchPosition>,
-    /// The partition fetched last. The others go first, so a busy partition cannot starve them.
+    /// The partition that was fetched most recently. The next fetch prefers the other partitions,
+    /// so that a busy partition cannot starve them.
     last: Option<TopicPartition>,
     records: usize,
     bytes: usize,
@@ -71,7 +74,8 @@ impl FetchPositions {
         self.held.get(partition).map(FetchPosition::position)
     }
 
-    /// Returns the total lag behind the last stable offsets of all partitions.
+    /// Returns the consumer's lag: the distance from its position to the last stable offset, summed
+    /// over all partitions.
     pub(super) fn lag(&self) -> i64 {
         let behind = |place: &FetchPosition| place.edges.borrow().last_stable - place.position();
         self.held.values().filter(|place| !place.gone).map(|place| behind(place).max(0)).sum()
@@ -120,8 +124,8 @@ impl FetchPositions {
         }
     }
 
-    /// Takes up to `records` buffered records totalling about `bytes`. Returns at least one if any
-    /// is buffered.
+    /// Removes and returns buffered records, up to a count of `records` and a size of about
+    /// `bytes`. Returns at least one record if any is buffered.
     pub(super) fn give(
         &mut self,
         records: usize,

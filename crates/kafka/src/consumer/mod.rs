@@ -1,4 +1,6 @@
-//! A group member that reads its assigned partitions. It may use `group`, `reader` and `network`.
+//! A consumer that joins a group and reads its assigned partitions.
+//!
+//! Dependency rule: this module may import the modules `group`, `reader` and `network`.
 
 mod assignor;
 mod fetch_positions;
@@ -28,17 +30,19 @@ use subscription::{Awaited, ConsumerGroupProtocol, partitions};
 pub enum Polled {
     /// Records, in order within each partition. Empty if the poll timed out.
     Records(Vec<(TopicPartition, ReadRecord)>),
-    /// These partitions were assigned, and reading starts at these offsets.
+    /// The consumer was assigned new partitions. The map gives the offset at which reading starts
+    /// in each one.
     Assigned(GroupOffsets),
-    /// The group is rebalancing. The consumer owns these partitions and can commit their offsets
-    /// until the next poll, which releases them. The group waits up to `max_poll_interval` for that
-    /// poll.
+    /// The group is rebalancing and will revoke these partitions at the next poll. Until then, the
+    /// consumer can still commit their offsets.
+    ///
+    /// The group waits up to `max_poll_interval` for that poll.
     Revoking(Vec<TopicPartition>),
     /// These partitions were lost for the given reason and may already have another owner. Their
     /// offsets cannot be committed.
     Lost(Vec<TopicPartition>, String),
-    /// A partition's offset was out of range and has been reset. Records between the two offsets
-    /// are not returned.
+    /// A partition's read position was out of range and has been reset according to
+    /// `auto.offset.reset`. No records between `from` and `to` are returned.
     Moved {
         /// The partition that was reset.
         partition: TopicPartition,
@@ -49,9 +53,11 @@ pub enum Polled {
     },
 }
 
-/// A `read_committed` group consumer. Only [`Self::commit`] stores offsets.
+/// A member of a consumer group that reads at isolation level `read_committed`. Offsets are
+/// committed only by [`Self::commit`], never automatically.
 ///
-/// Dropping it looks like a crash to the group. Use [`Self::leave`] to leave cleanly.
+/// Call [`Self::leave`] to leave the group cleanly. If the consumer is dropped instead, the group
+/// treats it as crashed.
 #[derive(Debug)]
 pub struct Consumer {
     reader: Reader,
@@ -69,17 +75,20 @@ pub struct Consumer {
 enum Phase {
     /// Waiting for an assignment.
     Joining,
-    /// Has an assignment, but has not yet looked up the start offsets.
+    /// The consumer has received an assignment, but has not yet looked up the partitions' start
+    /// offsets.
     Assigned(Assigned),
     /// Reading the assigned partitions.
     Holding(Identity),
-    /// Reports `Revoking` to the caller, and releases the partitions on the following poll.
+    /// A rebalance has begun. One poll returns `Polled::Revoking`, and the following poll releases
+    /// the partitions.
     LettingGo(Identity),
-    /// The assignment is lost, and the caller needs no further notice.
+    /// The consumer has lost its partitions, and has no loss left to report to the caller. The next
+    /// poll rejoins the group.
     Lost,
-    /// The assignment is lost, and the caller has not been notified yet.
+    /// The consumer has lost its partitions for this reason. The next poll reports the loss.
     Losing(String),
-    /// Permanently out of the group.
+    /// The consumer has left the group permanently because of this error.
     Failed(KafkaError),
 }
 
@@ -105,8 +114,10 @@ impl Consumer {
         }
     }
 
-    /// Returns the next records or group event, waiting up to about `patience`. Cancel-safe: the
-    /// next poll returns what a dropped one would have returned.
+    /// Returns the next records or group event, waiting up to about the timeout `patience`.
+    ///
+    /// The method is cancel-safe: if its future is dropped, the next call returns what the dropped
+    /// call would have returned.
     ///
     /// # Errors
     /// Fails if the consumer is permanently out of its group or a partition cannot be read.
@@ -145,7 +156,8 @@ impl Consumer {
         }
     }
 
-    /// Returns a pending revocation, loss or failure, which takes priority over records.
+    /// Returns a pending group event: partitions being revoked, partitions lost or a permanent
+    /// failure. A poll reports these before any records.
     fn told(&mut self) -> Result<Option<Polled>, KafkaError> {
         match &self.phase {
             Phase::LettingGo(_) => Ok(Some(Polled::Revoking(self.held()))),
@@ -223,7 +235,8 @@ impl Consumer {
         Ok((offset, edges))
     }
 
-    /// Returns the offset that `auto.offset.reset` selects for a partition without a usable offset.
+    /// Returns the offset that `auto.offset.reset` selects for a partition whose committed offset
+    /// is missing or out of range. Fails with the error from `otherwise` if the policy is `none`.
     async fn reset(
         &self,
         partition: &TopicPartition,
@@ -239,8 +252,8 @@ impl Consumer {
         found.map(|found| found.offset).ok_or_else(otherwise)
     }
 
-    /// Fills the buffer and returns records from it. Returns `None` if there are no records or a
-    /// group event arrived.
+    /// Fetches records of the assigned partitions into the consumer's buffer, and returns those for
+    /// one poll. Returns `None` if there are no records, or if a group event interrupted the fetch.
     async fn read(&mut self) -> Result<Option<Polled>, KafkaError> {
         let ConsumerSettings { max_poll_records, max_poll_bytes, max_fetch_bytes, .. } =
             self.settings;
@@ -280,7 +293,8 @@ impl Consumer {
         Ok(Polled::Moved { partition, from, to })
     }
 
-    /// Waits for a group event, a watermark change or the deadline.
+    /// Waits until a group event arrives, an assigned partition's end offset changes, or the
+    /// deadline passes.
     async fn wait(&mut self, deadline: Instant) {
         let reads = matches!(self.phase, Phase::Holding(_)) && !self.paused;
         tokio::select! {
@@ -322,8 +336,8 @@ impl Consumer {
         self.paused = false;
     }
 
-    /// Returns the subscribed topics that were missing at the last assignment. The group rebalances
-    /// once they exist.
+    /// Returns the subscribed topics that did not exist when the consumer received its last
+    /// assignment. The group rebalances once they are created.
     pub const fn awaited(&self) -> Option<&Awaited> {
         self.awaited.as_ref()
     }
@@ -333,7 +347,8 @@ impl Consumer {
         matches!(self.phase, Phase::Holding(_) | Phase::LettingGo(_))
     }
 
-    /// Commits offsets of assigned partitions. Stores nothing once the assignment is lost.
+    /// Commits offsets for the assigned partitions. If the consumer has lost its assignment, stores
+    /// nothing and returns `Commit::Lost`.
     ///
     /// # Errors
     /// Fails if the cluster rejects the commit or does not respond. The offsets may still have been
@@ -354,7 +369,8 @@ impl Consumer {
         Ok(committed)
     }
 
-    /// Leaves the group, which triggers a rebalance. Other members read uncommitted records again.
+    /// Leaves the group, which triggers a rebalance. The partitions' new owners resume from the
+    /// committed offsets, so they read any later records again.
     pub async fn leave(self) {
         self.member.leave().await;
     }

@@ -19,19 +19,20 @@ pub enum OffsetReset {
 /// Consumer settings. The defaults match Kafka's Java consumer.
 #[derive(Clone, Debug)]
 pub struct ConsumerSettings {
-    /// `group.id`.
+    /// The id of the consumer group to join (`group.id`).
     pub group: String,
     /// `group.instance.id`. A static member keeps its partitions if it returns within its session
     /// timeout (KIP-345).
     pub instance_id: Option<String>,
     /// The topics to read.
     pub subscription: Subscription,
-    /// `auto.offset.reset`.
+    /// The position at which to start if a partition has no valid committed offset
+    /// (`auto.offset.reset`).
     pub reset: OffsetReset,
     /// `session.timeout.ms`: the time without a heartbeat after which the partitions are
     /// reassigned.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`.
+    /// Interval between heartbeats to the group coordinator (`heartbeat.interval.ms`).
     pub heartbeat_interval: Duration,
     /// `max.poll.interval.ms`: the maximum time between polls, and the time that a rebalance waits
     /// for this consumer to release its partitions.

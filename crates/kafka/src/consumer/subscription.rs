@@ -19,8 +19,8 @@ use crate::network::cluster::Cluster;
 pub enum Subscription {
     /// Topics listed by name. A missing topic is read once it is created.
     Topics(BTreeSet<String>),
-    /// All non-internal topics whose whole name matches, including those created later. Built with
-    /// [`Subscription::pattern`].
+    /// All non-internal topics whose whole name matches a regular expression, including topics
+    /// created later. Create it with [`Subscription::pattern`].
     Pattern {
         /// Regular expression, anchored at both ends.
         pattern: Regex,
@@ -54,8 +54,8 @@ impl Subscription {
         Ok(known.filter_map(|topic| topic.name).filter(fits).collect())
     }
 
-    /// Returns the part of the subscription that does not exist yet, given the assigned partitions
-    /// in `share`.
+    /// Reports subscribed topics that do not exist yet, or a pattern that matches no topic. `share`
+    /// contains the consumer's assigned partitions.
     pub(crate) async fn awaited(
         &self,
         cluster: &Cluster,
@@ -80,7 +80,7 @@ impl Subscription {
     }
 }
 
-/// The part of a subscription that does not exist yet.
+/// The topics that a consumer has subscribed to but that do not exist yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Awaited {
     /// Topics that are listed by name but missing.
@@ -207,8 +207,8 @@ mod tests {
         [&length.to_be_bytes(), text.as_bytes()].concat()
     }
 
-    /// Kafka 4's Java consumer writes version 3. Owned partitions, a generation and a null rack
-    /// follow the fields that this client reads.
+    /// Checks that subscriptions and assignments from Kafka 4's Java consumer are decoded. It
+    /// writes version 3, which has trailing fields that this client ignores.
     #[test]
     fn java_subscriptions_and_assignments_are_decoded() {
         let topics = [text("orders"), text("shop.items")].concat();

@@ -1,5 +1,6 @@
-//! Group membership: joins, sends heartbeats and leaves. Runs in its own task, so heartbeats
-//! continue while the owner is busy. It is independent of what the group assigns.
+//! Membership in a Kafka group: joining, heartbeats and leaving, for any group protocol.
+//!
+//! The member runs in its own task, so heartbeats continue while the code that uses it is busy.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,12 +31,12 @@ const GRACE: Duration = Duration::from_secs(5);
 /// Timeout of LeaveGroup. If the request fails, the member is removed after its session timeout.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Capacity of the event channel. It can be small, because the member waits for the owner to
-/// respond to events.
+/// Capacity of the channel that delivers group events to the application. It can be small, because
+/// the member task waits for a reaction to each event.
 const EVENTS: usize = 4;
 
-/// Interval between checks for missing topics. Java's consumer similarly polls for a subscribed
-/// topic.
+/// Interval between checks whether a missing subscribed topic has been created. Kafka's Java
+/// consumer also polls for such topics.
 const MISSING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay before joining again after the coordinator responded without an assignment.
@@ -52,10 +53,11 @@ pub struct MemberSettings {
     pub session_timeout: Duration,
     /// Interval between heartbeats.
     pub heartbeat_interval: Duration,
-    /// Maximum time that a rebalance waits for this member. It also limits the time between
-    /// liveness signals from the code that owns the member.
+    /// Maximum time that a rebalance waits for this member to rejoin. It is also the maximum time
+    /// allowed between calls of [`Member::hear`].
     pub rebalance_timeout: Duration,
-    /// Interval between checks for a stale assignment.
+    /// Interval between checks whether the assignment is out of date, for example because
+    /// partitions were added.
     pub refresh_interval: Duration,
     /// Maximum time to retry joining while the coordinator does not respond.
     pub join_timeout: Duration,
@@ -89,8 +91,8 @@ pub trait GroupProtocol: Send + Sync + 'static {
         members: Vec<GroupMember>,
     ) -> Result<Vec<(String, Bytes)>, KafkaError>;
 
-    /// Returns true if a resource to be assigned does not exist yet. Staleness is then checked more
-    /// often.
+    /// Returns true if the member is waiting for something that does not exist yet, such as a
+    /// subscribed topic. [`Self::is_stale`] is then called more often.
     fn waits(&self) -> bool {
         false
     }
@@ -109,12 +111,14 @@ pub struct Assigned {
     pub leads: bool,
     /// The encoded assignment from the leader.
     pub assignment: Bytes,
-    /// Lease that limits how long the assignment is valid without a response from the coordinator.
-    /// The same lease is kept across rebalances until the assignment is lost.
+    /// Limits how long the member may use this assignment without a response from the coordinator.
+    ///
+    /// Rebalances keep the same lease. A new one is created only after an assignment was lost.
     pub lease: Lease,
 }
 
-/// A membership event. After any event except `Assigned`, the member waits for [`Member::join`].
+/// A change in the group membership. After any event except `Assigned`, the member does not rejoin
+/// until [`Member::join`] is called.
 #[derive(Debug)]
 pub enum GroupEvent {
     /// The member received its assignment.
@@ -200,7 +204,8 @@ impl Member {
         self.events.try_recv().ok()
     }
 
-    /// Signals that the code that owns this member is still making progress.
+    /// Tells the member task that the application is still making progress. Without this call for
+    /// `rebalance_timeout`, the member gives up its assignment.
     pub fn hear(&self) {
         *self.heard.lock() = Instant::now();
     }
@@ -232,7 +237,8 @@ struct MemberTask<P> {
     /// connection with a pending JoinGroup.
     beats: Arc<Coordinator>,
     lease: Lease,
-    /// Time of the last liveness signal from the code that owns the member.
+    /// The time at which the application last called [`Member::hear`] to show that it is making
+    /// progress.
     owner: Arc<Mutex<Instant>>,
     events: mpsc::Sender<GroupEvent>,
 }
@@ -369,8 +375,8 @@ impl<P: GroupProtocol> MemberTask<P> {
         }
     }
 
-    /// Sends heartbeats while awaiting `asking`, which may block until other members join. This
-    /// keeps the current assignment valid.
+    /// Awaits the request `asking` and sends heartbeats meanwhile, so that the current assignment
+    /// stays valid. The request may block until the other members have joined.
     async fn beating<T>(&self, asking: impl Future<Output = T>) -> T {
         tokio::select! {
             answer = asking => answer,
@@ -391,8 +397,9 @@ impl<P: GroupProtocol> MemberTask<P> {
         }
     }
 
-    /// Sends heartbeats and watches for a rebalance while the member has its assignment. Returns
-    /// `None` if the member must rejoin, or `Some` if it must leave.
+    /// Sends heartbeats and watches for a rebalance while the member has an assignment.
+    ///
+    /// Returns `None` if the member must rejoin the group, and `Some` if it must stop.
     async fn hold(
         &mut self,
         orders: &mut mpsc::Receiver<MemberCommand>,
@@ -416,7 +423,8 @@ impl<P: GroupProtocol> MemberTask<P> {
         if revoking { self.let_go(orders).await } else { after(orders.recv().await) }
     }
 
-    /// Continues heartbeats while the owner flushes before a rebalance.
+    /// Keeps sending heartbeats at the start of a rebalance, while the application finishes its
+    /// work on the revoked assignment.
     async fn let_go(
         &mut self,
         orders: &mut mpsc::Receiver<MemberCommand>,
@@ -483,7 +491,8 @@ impl<P: GroupProtocol> MemberTask<P> {
     }
 }
 
-/// Interprets a command from the owner: `None` to rejoin, `Some` to leave.
+/// Converts the application's command to the member's next step. Returns `None` for a command to
+/// rejoin the group, and `Some` if the member must stop.
 fn after(order: Option<MemberCommand>) -> Option<Option<MemberCommand>> {
     match order {
         Some(MemberCommand::Join) => None,
@@ -491,7 +500,8 @@ fn after(order: Option<MemberCommand>) -> Option<Option<MemberCommand>> {
     }
 }
 
-/// Waits for a command to leave. Returns `None` if the owner is gone.
+/// Waits until the application tells the member to leave the group. Returns `None` if the `Member`
+/// handle was dropped.
 async fn next_leave(orders: &mut mpsc::Receiver<MemberCommand>) -> Option<MemberCommand> {
     loop {
         match orders.recv().await {
@@ -505,14 +515,17 @@ async fn next_leave(orders: &mut mpsc::Receiver<MemberCommand>) -> Option<Member
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holding {
     On,
-    /// Being released, with a deadline. A member that has not rejoined by the rebalance timeout is
-    /// removed despite its heartbeats.
+    /// The assignment is being released for a rebalance, and the member must rejoin by this
+    /// deadline. After the rebalance timeout, the coordinator removes it even if it sends
+    /// heartbeats.
     LettingGo(Instant),
 }
 
 impl Holding {
-    /// Returns the start time for renewing a lease of `span` with a heartbeat sent at `asked`. The
-    /// lease never extends past the release deadline.
+    /// Returns the time from which a renewed lease of length `span` counts.
+    ///
+    /// This is normally `asked`, the time at which the heartbeat was sent. During a rebalance it
+    /// may be earlier, so that the lease ends by the deadline for rejoining.
     fn counted(self, asked: Instant, span: Duration) -> Instant {
         match self {
             Self::On => asked,
@@ -521,20 +534,23 @@ impl Holding {
     }
 }
 
-/// Returns the time available to release an assignment. The rebalance may have started up to one
-/// session timeout before the member learned of it.
+/// Returns the time that a member has to release its assignment in a rebalance.
+///
+/// It is less than the rebalance timeout, because the member may learn of the rebalance up to one
+/// session timeout late.
 fn time_to_let_go(settings: &MemberSettings) -> Duration {
     let rebalance = settings.rebalance_timeout;
     rebalance.saturating_sub(settings.session_timeout).max(rebalance / 2)
 }
 
-/// Returns the lease duration. It is shorter than the session timeout, which leaves time to stop
-/// before the work is reassigned.
+/// Returns how long a member may use its assignment after a successful heartbeat. This is shorter
+/// than the session timeout, so the member stops before its work is reassigned.
 fn lease_span(settings: &MemberSettings) -> Duration {
     settings.session_timeout * 2 / 3
 }
 
-/// Sends heartbeats forever. Responses only renew the lease, and errors are ignored.
+/// Sends heartbeats until the future is dropped. The responses are used only to extend the member's
+/// lease on its assignment; errors are ignored.
 async fn beat_on(
     coordinator: &Coordinator,
     settings: &MemberSettings,
@@ -554,7 +570,8 @@ async fn beat_on(
     }
 }
 
-/// Sends heartbeats until a response or the lease's expiry produces a group event.
+/// Sends heartbeats until a response requires action or the member's lease on its assignment
+/// expires. Returns the resulting group event.
 async fn beat(
     coordinator: &Coordinator,
     settings: &MemberSettings,
@@ -634,7 +651,7 @@ async fn stale(protocol: &mut impl GroupProtocol, settings: &MemberSettings, lea
     }
 }
 
-/// Completes when the owner has sent no liveness signal for `longest`.
+/// Completes when the application has not called [`Member::hear`] for the duration `longest`.
 async fn owner_silent(owner: &Mutex<Instant>, longest: Duration) -> String {
     loop {
         let due = *owner.lock() + longest;

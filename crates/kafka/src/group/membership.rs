@@ -53,7 +53,8 @@ impl Identity {
         }
     }
 
-    /// Applies a SyncGroup error code. Never returns `Lost`, because nothing is assigned yet.
+    /// Updates the member's identity for a SyncGroup error code and returns the next step. The step
+    /// is never `Next::Lost`, because the member has no assignment yet.
     pub(crate) fn synced(&mut self, code: ErrorCode) -> Next {
         match self.after(code, Next::Rejoin) {
             // The generation may change before a retry.

@@ -1,5 +1,6 @@
-//! Group membership and committed offsets, for any group protocol. It may use `reader` and
-//! `network`.
+//! Group membership and committed offsets, for consumer groups and other kinds of group.
+//!
+//! Dependency rule: this module may import the modules `reader` and `network`.
 
 pub(super) mod member;
 pub(super) mod membership;

@@ -82,7 +82,8 @@ fn fetch_request(group: &str, partitions: Option<&BTreeSet<TopicPartition>>) -> 
     }
 }
 
-/// Extracts the error code and topics. From version 8, the response contains a list of groups.
+/// Extracts the error code and topics from an OffsetFetch response. From version 8, they are nested
+/// in a list of groups.
 fn fetched(answer: OffsetFetchResponse) -> (ErrorCode, Vec<OffsetFetchResponseTopic>) {
     match answer.groups.into_iter().next() {
         Some(group) => (group.error_code, group.topics),
@@ -90,7 +91,8 @@ fn fetched(answer: OffsetFetchResponse) -> (ErrorCode, Vec<OffsetFetchResponseTo
     }
 }
 
-/// Commits offsets as `identity`, which may be a member or an empty identity outside the group.
+/// Commits a group's offsets. `identity` identifies the committing member, and is empty for a
+/// client that is not in the group.
 pub(crate) async fn commit(
     coordinator: &Coordinator,
     group: &str,

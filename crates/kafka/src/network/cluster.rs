@@ -40,7 +40,7 @@ impl Failure {
 pub(crate) struct Leader {
     pub(crate) topic: String,
     pub(crate) address: String,
-    /// Sequence number of the metadata response that named this leader.
+    /// Sequence number of the metadata response from which this leader was cached.
     lesson: u64,
 }
 
@@ -62,8 +62,8 @@ struct Known {
     brokers: HashMap<i32, String>,
     controller: Option<i32>,
     topics: HashMap<String, Topic>,
-    /// Number of metadata responses applied. It keeps a stale leader from invalidating newer
-    /// metadata.
+    /// Number of metadata responses cached so far. It lets a request that failed on an old leader
+    /// avoid invalidating newer metadata.
     lessons: u64,
 }
 
@@ -130,7 +130,8 @@ impl Cluster {
         self.known.lock().leader(topic, partition).ok_or_else(|| no_leader(topic, partition, told))
     }
 
-    /// Invalidates a topic's cached leaders, unless newer metadata has arrived.
+    /// Removes a topic's partition leaders from the cache, unless the cache was refreshed after
+    /// `leader` was looked up.
     pub(crate) fn forget(&self, leader: &Leader) {
         let mut known = self.known.lock();
         if known.topics.get(&leader.topic).is_some_and(|topic| topic.lesson == leader.lesson) {
@@ -171,7 +172,8 @@ impl Cluster {
         version.map_err(|error| self.failed(leader, error))
     }
 
-    /// Converts a call error and invalidates the cached leader, which may have changed.
+    /// Converts the error of a request to a partition leader into a `Failure`. Also removes the
+    /// leader from the cache, because leadership may have moved.
     fn failed(&self, leader: &Leader, error: CallError) -> Failure {
         self.forget(leader);
         self.failure(error)

@@ -25,7 +25,8 @@ use crate::security::{Sasl, Security};
 /// Maximum number of in-flight requests per connection.
 const IN_FLIGHT: usize = 64;
 
-/// Maximum number of bytes allocated for a response before they arrive.
+/// Maximum initial size of a response buffer, in bytes. For larger responses, the buffer grows only
+/// as data arrives.
 const INITIAL_FRAME_CAPACITY: usize = 1 << 20;
 
 /// Fraction of the SASL session lifetime after which to reauthenticate, as in Kafka's clients. The
@@ -41,7 +42,7 @@ pub(crate) struct Limits {
     pub(crate) connect: Duration,
     pub(crate) request: Duration,
     pub(crate) max_frame: usize,
-    /// If set, requests are sent only while this lease is valid.
+    /// If set, the connection sends requests only while this lease on a group assignment is valid.
     pub(crate) lease: Option<Lease>,
 }
 
@@ -66,7 +67,8 @@ pub(crate) enum CallError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Line {
     Shared,
-    /// Exclusive use, because a broker accepts no other request during authentication.
+    /// The request has exclusive use of the connection, because a broker accepts no other request
+    /// during authentication.
     Alone,
 }
 
@@ -95,7 +97,8 @@ pub(crate) struct Connection {
     sasl: Option<Sasl>,
     /// Time at which to reauthenticate; `None` if the session does not expire.
     renew_at: Mutex<Option<Instant>>,
-    /// Locked exclusively during reauthentication, and shared while a request is enqueued.
+    /// Keeps other requests off the connection during reauthentication, which takes the write lock.
+    /// Enqueuing a request takes the read lock.
     line: RwLock<()>,
     /// The error that closed the connection, if a specific one is known.
     ended: Arc<OnceLock<CallError>>,
@@ -204,7 +207,8 @@ impl Connection {
         self.call_within(request, self.request_timeout).await
     }
 
-    /// Like [`Self::call`], with a custom timeout for requests that the broker may hold.
+    /// Sends a request and waits for its response with a custom timeout. Used for requests that the
+    /// broker may delay, such as long polls.
     pub(crate) async fn call_within<R: Request>(
         &self,
         request: &R,
@@ -216,8 +220,8 @@ impl Connection {
         self.read::<R>(answer, version)
     }
 
-    /// Like [`Self::call`], for authentication requests, during which the caller has exclusive use
-    /// of the connection.
+    /// Sends an authentication request and waits for its response. The caller must have exclusive
+    /// use of the connection.
     pub(crate) async fn call_alone<R: Request>(
         &self,
         request: &R,
@@ -227,8 +231,10 @@ impl Connection {
         self.read::<R>(answer, version)
     }
 
-    /// Enqueues a request immediately, so requests are sent in call order. Returns a future for the
-    /// response, or `None` if the queue is full or reauthentication is due or in progress.
+    /// Enqueues a request without waiting, so that requests are sent in call order. Returns a
+    /// future for the response.
+    ///
+    /// Returns `None` if the queue is full, or if the connection must reauthenticate first.
     pub(crate) fn begin<R: Request>(
         self: &Arc<Self>,
         request: &R,
@@ -302,8 +308,8 @@ impl Connection {
         self.in_time::<R>(timeout(patience, exchange).await.ok(), patience)
     }
 
-    /// Converts the result of waiting for a response. `None` is a timeout, and `Some(None)` is a
-    /// closed connection.
+    /// Returns the response bytes, or the error for a missing response. `answer` is `None` after a
+    /// timeout, and `Some(None)` if the connection was closed. A timeout closes the connection.
     fn in_time<R: Request>(
         &self,
         answer: Option<Option<Bytes>>,
@@ -340,8 +346,11 @@ impl Connection {
         Ok(usable_versions(&answer))
     }
 
-    /// Sends ApiVersions. Returns `None` if the broker does not support `version`. That error
-    /// response should use version 0 (KIP-511), but brokers differ, so its body is not decoded.
+    /// Sends an ApiVersions request at `version`. Returns `None` if the broker does not support
+    /// that version.
+    ///
+    /// The body of such an error response is not decoded, because not all brokers encode it as
+    /// version 0 as KIP-511 requires.
     async fn try_versions(
         &self,
         request: &ApiVersionsRequest,
@@ -382,9 +391,10 @@ impl Connection {
     }
 }
 
-/// Returns the broker's version range for each API. Produce is capped at version 11, because
-/// version 12 adds partitions to a transaction implicitly. EndTxn is capped at version 4 unless the
-/// cluster has enabled `transaction.version` 2.
+/// Returns the range of versions that this client may use for each of the broker's APIs.
+///
+/// Produce is capped at version 11, because version 12 adds partitions to a transaction implicitly.
+/// EndTxn is capped at version 4 unless the cluster has enabled `transaction.version` 2.
 fn usable_versions(answer: &ApiVersionsResponse) -> HashMap<i16, (i16, i16)> {
     let mut features = answer.finalized_features.iter();
     let bumps_epoch =
@@ -407,8 +417,9 @@ async fn dial(address: &str) -> std::io::Result<TcpStream> {
     Ok(io)
 }
 
-/// Writes requests and reads responses until either direction ends. Records the cause before it
-/// drops the response channels, so waiting callers see that cause.
+/// Writes requests to the socket and reads responses until the connection fails or closes.
+///
+/// The cause is stored before the waiting callers are woken, so that they can report it.
 async fn run(
     io: impl AsyncRead + AsyncWrite + Send,
     mut queue: mpsc::Receiver<Outgoing>,

@@ -43,7 +43,8 @@ impl Coordinator {
         self.ask_within(request, self.cluster.limits.request).await
     }
 
-    /// Like [`Self::ask`], with a custom timeout for requests that the coordinator may hold.
+    /// Sends a request to the coordinator once, with a custom timeout. Used for requests that the
+    /// coordinator may delay, such as JoinGroup.
     pub(crate) async fn ask_within<R: Request>(
         &self,
         request: &R,
@@ -118,7 +119,8 @@ pub(crate) fn is_elsewhere(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE)
 }
 
-/// Extracts the error, host and port. From version 4, the response contains a list.
+/// Extracts the error, host and port from a FindCoordinator response. From version 4, they are
+/// nested in a list of coordinators.
 fn found(answer: FindCoordinatorResponse) -> (ErrorCode, Option<String>, String, i32) {
     match answer.coordinators.into_iter().next() {
         Some(told) => (told.error_code, told.error_message, told.host, told.port),

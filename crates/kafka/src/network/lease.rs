@@ -1,9 +1,11 @@
 //! The lease that limits how long a group member may act on its assignment.
 //!
 //! The coordinator reassigns a member's work after a session timeout without heartbeats. The lease
-//! is shorter than that timeout and counts from the send time of the last answered request. An
-//! expired lease cannot be renewed, so a stalled process cannot finish its writes after a new owner
-//! has taken over.
+//! is shorter than that timeout. It counts from the time at which the member sent the last request
+//! that the coordinator answered.
+//!
+//! An expired lease cannot be renewed, so a stalled process cannot resume writing after another
+//! member has taken over.
 
 use std::io;
 use std::pin::Pin;
@@ -24,7 +26,8 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Creates a lease that lasts `span` from `asked`.
+    /// Creates a lease that expires `span` after `asked`, the time at which the request to the
+    /// coordinator was sent.
     pub(crate) fn from(asked: Instant, span: Duration) -> Self {
         Self { span, until: Arc::new(Mutex::new(Some(asked + span))) }
     }

@@ -1,4 +1,6 @@
-//! Connections to brokers, with TLS and SASL, and cluster metadata. It may use `security`.
+//! Opens connections to brokers, with TLS and SASL, and tracks the cluster's metadata.
+//!
+//! Dependency rule: this module may import the `security` module.
 
 pub(super) mod cluster;
 pub(super) mod connection;

@@ -32,7 +32,8 @@ type Slot = tokio::sync::Mutex<Link>;
 struct Link {
     connection: Option<Arc<Connection>>,
     backoff: Backoff,
-    /// The end of the backoff and the last error, which is returned until then.
+    /// After a failed connection attempt: the time at which to try again, and the error to return
+    /// until then.
     failed: Option<(Instant, CallError)>,
 }
 

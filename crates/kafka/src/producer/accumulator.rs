@@ -1,9 +1,11 @@
-//! The core of both writers: accepts records and reports acknowledgements.
+//! Accepts records and reports their acknowledgements, for both the at-least-once and the
+//! transactional writer.
 //!
-//! Records are encoded into batches on arrival, and a [`Sender`] sends the batches. A failed record
-//! must not leave a gap in the log: a reader that drops duplicates by order (rule P5) would drop
-//! the record when it is written again after a later one. A permanent failure therefore fails the
-//! whole writer, and so does the delivery timeout.
+//! Records are encoded into batches on arrival, and a [`Sender`] sends the batches.
+//!
+//! A permanent failure or a delivery timeout fails the whole writer, so that no later record is
+//! written after a failed one. Otherwise the failed record would be rewritten out of order, and
+//! readers that detect duplicates by order would drop it (rule P5).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +48,8 @@ pub(super) struct Accumulator {
     max_request_bytes: usize,
 }
 
-/// Creates a cluster handle with a writer's limits and lease.
+/// Creates the cluster connection pool for a writer, with the timeouts and the group lease from
+/// `settings`.
 pub(super) fn cluster(settings: &WriterSettings) -> Arc<Cluster> {
     let limits = Limits {
         connect: CONNECT_TIMEOUT,
@@ -87,7 +90,8 @@ impl Accumulator {
         }
     }
 
-    /// Locks the state after checking the delivery timeout and the lease.
+    /// Locks the writer's state. First fails the writer if a record has exceeded the delivery
+    /// timeout or the group lease has expired.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.shared.state();
         state.expire(Instant::now(), self.delivery_timeout);
@@ -180,12 +184,14 @@ impl Accumulator {
         Ok(count)
     }
 
-    /// See [`Writer::send`](crate::Writer::send).
+    /// Enqueues a record and returns its sequence number. Waits while too many records are
+    /// unacknowledged.
     pub(super) async fn send(&mut self, record: &OutgoingRecord) -> Result<u64, KafkaError> {
         self.enqueue(RecordClass::Records, record).await
     }
 
-    /// See [`Writer::try_send`](crate::Writer::try_send).
+    /// Enqueues a record and returns its sequence number, or returns `None` if that would require
+    /// waiting.
     pub(super) fn try_send(&self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
         self.check_size(record)?;
         // Read the clock only once, because it is a notable part of the cost per record.
@@ -196,7 +202,7 @@ impl Accumulator {
         }
     }
 
-    /// See [`Writer::acknowledged`](crate::Writer::acknowledged).
+    /// Returns the acknowledgements that have arrived since the last call, in send order.
     pub(super) fn acknowledged(&self) -> Result<Vec<Acknowledgement>, KafkaError> {
         let reported = self.state().ack_order(RecordClass::Records).report();
         if reported.is_empty() {
@@ -205,7 +211,7 @@ impl Accumulator {
         Ok(reported)
     }
 
-    /// See [`Writer::ready`](crate::Writer::ready).
+    /// Waits until an acknowledgement is available or no record is outstanding.
     pub(super) async fn ready(&self) -> Result<(), KafkaError> {
         loop {
             {
@@ -220,7 +226,7 @@ impl Accumulator {
         }
     }
 
-    /// See [`Writer::offsets`](crate::Writer::offsets).
+    /// Writes records that store source offsets, and waits until the broker acknowledges them.
     pub(super) async fn offsets(&mut self, records: &[OutgoingRecord]) -> Result<(), KafkaError> {
         for record in records {
             self.enqueue(RecordClass::Offsets, record).await?;
@@ -235,7 +241,8 @@ impl Accumulator {
         self.shared.progress(LOOK_AGAIN).await;
     }
 
-    /// Waits until all records in `book` are acknowledged.
+    /// Waits until the broker has acknowledged all records of the class `book`: data records or
+    /// offset records.
     pub(super) async fn settle(&self, book: RecordClass) -> Result<(), KafkaError> {
         loop {
             {

@@ -16,7 +16,7 @@ pub(super) struct InFlightLimits {
     pub(super) bytes: usize,
 }
 
-/// A sent record and, once acknowledged, its location.
+/// A record that was sent, with its partition and offset once the broker has acknowledged it.
 #[derive(Debug)]
 struct Sent {
     topic: Arc<str>,
@@ -32,7 +32,7 @@ pub(super) struct StoredAt {
     pub(super) offset: i64,
 }
 
-/// Records that were sent but not yet reported, in send order.
+/// Tracks sent records, so that their acknowledgements are returned to the caller in send order.
 #[derive(Debug)]
 pub(super) struct AckOrder {
     bounds: InFlightLimits,
@@ -111,7 +111,8 @@ impl AckOrder {
         }
     }
 
-    /// Removes and returns the acknowledgements that can be reported.
+    /// Removes and returns the acknowledgements of the oldest records, up to the first record that
+    /// is still unacknowledged.
     pub(super) fn report(&mut self) -> Vec<Acknowledgement> {
         let first = self.first;
         self.first += self.reportable as u64;
@@ -223,8 +224,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// For any order of acknowledgements, including duplicates, reports count up from 1 and
-        /// cover only acknowledged records. The limits hold at every step.
+        /// Checks that acknowledgements are reported once each and in send order, even if they
+        /// arrive out of order or twice. Also checks the in-flight limits after every step.
         #[test]
         fn reports_are_in_order_without_gaps_and_once(
             steps in prop::collection::vec(step(), 1..300),

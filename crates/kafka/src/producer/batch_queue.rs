@@ -17,29 +17,34 @@ use highwater_protocol::records::{
 use super::shared_state::RecordClass;
 use crate::OutgoingRecord;
 
-/// Maximum number of batches from the oldest unacknowledged one to the newest sent. Brokers
-/// remember this many per producer (KIP-98), and a resent batch must still be among them.
+/// Maximum number of batches in flight per partition, counted from the oldest unacknowledged batch.
+///
+/// A broker can recognize only a producer's last five batches as duplicates (KIP-98).
 const IN_FLIGHT: usize = 5;
 
 /// Extra bytes reserved in a batch's buffer for the length fields of its last record, which
 /// [`OutgoingRecord::size`] does not count.
 const FRAMING: usize = 1 << 10;
 
-/// Time without an acknowledgement after which a partition sends only one batch at first. A broker
-/// that has forgotten the producer accepts any sequence number, so it could accept the successor of
-/// a rejected batch.
+/// If no batch of a partition was acknowledged for this long, the next batch is sent alone.
+///
+/// The broker may have forgotten the producer and would then accept any sequence number. With two
+/// batches in flight, it could reject the first and store the second.
 const WARM: Duration = Duration::from_secs(60);
 
-/// The longest linger time that an idle writer skips. A longer setting is honoured, because the
-/// user chose it to save requests.
+/// A writer with little traffic sends batches immediately if its `linger` setting is at most this
+/// long. A longer setting is always honoured, because the user chose it to reduce requests.
 const SKIPPED_LINGER: Duration = Duration::from_millis(5);
 
-/// A batch may skip the linger only while fewer than this many are in flight. With two, the second
-/// batch reaches the broker's log during the first one's fsync, so the next fsync starts at once.
+/// A batch is sent without waiting for `linger` only while fewer than this many batches are in
+/// flight.
+///
+/// With two, the second batch reaches the broker during the first one's fsync, so the next fsync
+/// can start immediately.
 const EAGER_BATCHES: usize = 2;
 
-/// Batch size in bytes from which traffic counts as heavy. After such a batch, lingering saves
-/// enough to be worth its delay.
+/// If the previous batch had at least this many bytes, traffic is heavy and the next batch waits
+/// for `linger` to collect more records.
 const HEAVY_BYTES: usize = 32 << 10;
 
 /// Time for which the last batch's size is used to predict the next one's.
@@ -62,7 +67,8 @@ impl Producer {
     }
 }
 
-/// A range of consecutive sequence numbers in one `RecordClass`.
+/// A range of consecutively numbered records in a batch. They are either all data records or all
+/// offset records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Run {
     pub(super) book: RecordClass,
@@ -105,20 +111,22 @@ pub(super) struct BatchQueue {
     /// Sequence number of the next batch.
     sequence: i32,
     in_flight: usize,
-    /// Whether a batch failed. Nothing more is sent until no batch is in flight.
+    /// True after a batch has failed. Sending pauses until all in-flight batches have completed.
     disturbed: bool,
     stored_at: Option<Instant>,
-    /// Offset of a stored batch that precedes all unacknowledged batches. A search of the log
-    /// starts here.
+    /// Offset of an acknowledged batch that precedes all unacknowledged ones. If the writer must
+    /// search the partition for a batch with an unknown outcome, it starts at this offset.
     pub(super) landmark: Option<i64>,
-    /// Whether the batches that still accept records are sent without lingering.
+    /// True if partly filled batches must be sent immediately, without waiting for the `linger`
+    /// time.
     hurried: bool,
     /// Whether the partition has been added to the open transaction.
     pub(super) enlisted: bool,
-    /// Whether the queue has ever received records that store source offsets. Every transaction
-    /// ends with such a record.
+    /// True if this partition has ever received records that store source offsets. It is then added
+    /// to every transaction in advance, because each transaction ends with such a record.
     takes_offsets: bool,
-    /// The latest retriable error, for the delivery timeout's message.
+    /// The latest retriable error for this partition. It is included in the error message if
+    /// delivery times out.
     pub(super) trouble: Option<String>,
 }
 
@@ -171,19 +179,21 @@ impl BatchQueue {
         !fits
     }
 
-    /// Makes the batches that still accept records due immediately, without lingering.
+    /// Requests that partly filled batches are sent immediately, without waiting for the `linger`
+    /// time.
     pub(super) fn hurry(&mut self) {
         self.hurried = !self.filling.is_empty();
     }
 
-    /// Returns true if the next batch would gain little from lingering, because throughput is low
-    /// and few batches are in flight.
+    /// Returns true if the next batch should be sent without waiting for `linger`, because traffic
+    /// is light and few batches are in flight.
     pub(super) fn is_idle(&self, linger: Duration) -> bool {
         let is_light = self.filling.is_empty() || self.last_size < HEAVY_BYTES;
         linger <= SKIPPED_LINGER && self.sealed.len() < EAGER_BATCHES && is_light
     }
 
-    /// Numbers batches from 0 again, for a new epoch. The queue must be idle.
+    /// Resets the batch sequence number to 0 after the producer epoch has changed. No batch may be
+    /// waiting or in flight.
     pub(super) fn restart_sequence(&mut self, is_new_id: bool) {
         self.sequence = 0;
         // A broker accepts any first sequence number from an unknown producer id; see `WARM`.
@@ -203,8 +213,8 @@ impl BatchQueue {
         !self.enlisted && (self.is_busy() || self.takes_offsets)
     }
 
-    /// Returns the time at which the oldest unsealed batch must be sent, or `None` if there is no
-    /// such batch.
+    /// Returns the time at which the oldest partly filled batch must be sent, or `None` if there is
+    /// no such batch.
     pub(super) fn due(&self, linger: Duration) -> Option<Instant> {
         let first = self.filling.front()?;
         let now = self.hurried || self.filling.len() > 1;
@@ -254,7 +264,8 @@ impl BatchQueue {
         Ok(Some((batch.sequence, batch.bytes.clone())))
     }
 
-    /// Marks a batch as stored. Returns its records on the first call only.
+    /// Marks the batch with this sequence number as stored by the broker. Returns the ranges of
+    /// records in the batch, or nothing if it was already marked.
     pub(super) fn stored(&mut self, sequence: i32, now: Instant) -> Vec<Run> {
         let Some(batch) = self.answered(sequence) else { return Vec::new() };
         batch.stored = true;
@@ -304,8 +315,8 @@ impl BatchQueue {
         Ok(true)
     }
 
-    /// Returns true if an earlier batch is unacknowledged, which explains an out-of-order error for
-    /// this one.
+    /// Returns true if a batch before `sequence` is still unacknowledged. An out-of-order error for
+    /// the batch at `sequence` is then expected.
     pub(super) fn is_behind(&self, sequence: i32) -> bool {
         self.sealed.front().is_some_and(|first| first.sequence != sequence)
     }
@@ -322,8 +333,8 @@ impl BatchQueue {
         Some(batch)
     }
 
-    /// After a failure, once nothing is in flight, marks all unacknowledged batches for resending.
-    /// The first is sent alone.
+    /// Marks all unacknowledged batches for resending, if a batch has failed and no request is
+    /// still in flight. The first batch is then resent on its own.
     fn settle(&mut self) {
         if self.disturbed && self.in_flight == 0 {
             self.disturbed = false;

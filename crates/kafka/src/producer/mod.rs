@@ -1,5 +1,7 @@
-//! Writers with a delivery contract: begin, send, offsets, commit. It may use `reader` and
-//! `network`.
+//! Kafka producers that implement the [`Writer`] trait, with at-least-once or transactional
+//! delivery.
+//!
+//! Dependency rule: this module may import the modules `reader` and `network`.
 
 mod accumulator;
 mod ack_order;
@@ -40,7 +42,8 @@ pub struct OutgoingRecord {
 impl OutgoingRecord {
     /// Returns the approximate size in bytes, in memory and on the wire.
     pub(crate) fn size(&self) -> usize {
-        /// Allowance for a record's length fields, offset, timestamp and share of the batch header.
+        /// Estimated bytes per record in addition to its content: length fields, offset, timestamp
+        /// and a share of the batch header.
         const OVERHEAD: usize = 64;
         let headers = self.headers.iter().map(|(name, value)| name.len() + value.len());
         let [key, value] = [&self.key, &self.value].map(|part| part.as_ref().map_or(0, Bytes::len));
@@ -73,7 +76,7 @@ pub struct TransactionSettings {
 /// The limits and delivery guarantee of a writer.
 #[derive(Clone, Debug)]
 pub struct WriterSettings {
-    /// Brokers, as for [`crate::Reader::new`].
+    /// The broker addresses and security settings of the cluster to write to.
     pub bootstrap: Bootstrap,
     /// Maximum number of unacknowledged records.
     pub max_in_flight_records: usize,
@@ -81,14 +84,16 @@ pub struct WriterSettings {
     pub max_in_flight_bytes: usize,
     /// Maximum time that a record may stay unacknowledged before the writer fails.
     pub delivery_timeout: Duration,
-    /// Maximum time that a batch waits for more records. An idle writer without transactions skips
-    /// a wait of up to 5 ms.
+    /// Maximum time that a batch waits for more records before it is sent. If this is at most 5 ms,
+    /// a non-transactional writer with little traffic sends immediately.
     pub linger: Duration,
-    /// Maximum request size in bytes. A record above the topic's limit fails with a separate error.
+    /// Maximum size of a Produce request, in bytes. The broker separately enforces each topic's own
+    /// size limit.
     pub max_request_bytes: usize,
     /// Enables transactions. If `None`, delivery is at least once.
     pub transactions: Option<TransactionSettings>,
-    /// If set, the writer sends nothing after this lease ends, and fails.
+    /// Ties the writer to a group member's assignment. Once the lease on that assignment ends, the
+    /// writer sends nothing more and fails. With `None`, the writer does not depend on a group.
     pub lease: Option<Lease>,
 }
 
@@ -125,12 +130,15 @@ pub trait Writer: Send + Sync {
     /// Prepares for a transaction. An at-least-once writer only checks that it has not failed.
     async fn begin(&mut self) -> Result<(), KafkaError>;
 
-    /// Enqueues a record in order, waiting while the in-flight limits are reached. Returns its
-    /// sequence number, which counts up from 1.
+    /// Queues a record for sending, and returns its sequence number. The first record has number 1.
+    ///
+    /// Waits while the limit on unacknowledged records or bytes is reached.
     async fn send(&mut self, record: OutgoingRecord) -> Result<u64, KafkaError>;
 
-    /// Like [`Self::send`], but never waits. Returns `None` if the caller must use [`Self::send`].
-    /// This saves a busy source the cost of one future per record.
+    /// Queues a record if that is possible without waiting, and returns its sequence number.
+    /// Returns `None` if the caller must use [`Self::send`] instead.
+    ///
+    /// Unlike `send`, this method does not allocate a future for each record.
     fn try_send(&mut self, record: &OutgoingRecord) -> Result<Option<u64>, KafkaError> {
         let _ = record;
         Ok(None)
@@ -143,16 +151,18 @@ pub trait Writer: Send + Sync {
     /// Waits until [`Self::acknowledged`] has something to return, or no record is outstanding.
     async fn ready(&mut self) -> Result<(), KafkaError>;
 
-    /// Writes offset records and waits for their acknowledgement (inside the transaction, where
-    /// there is one).
+    /// Writes records that store source offsets, and waits for their acknowledgement. A
+    /// transactional writer includes them in the open transaction.
     async fn offsets(&mut self, records: Vec<OutgoingRecord>) -> Result<(), KafkaError>;
 
-    /// Commits the transaction. On return, all records are durable. After an error the outcome is
-    /// unknown, unless the error states it.
+    /// Commits the transaction. On success, all records are durable. After an error, the
+    /// transaction may or may not be committed, unless the error says which.
     async fn commit(&mut self) -> Result<(), KafkaError>;
 
-    /// Aborts the transaction. Records sent since the last `commit` never become visible, although
-    /// they are reported as acknowledged. Does nothing for an at-least-once writer.
+    /// Aborts the transaction. Does nothing for an at-least-once writer.
+    ///
+    /// Records sent since the last `commit` never become visible, even if [`Self::acknowledged`]
+    /// reports them.
     async fn abort(&mut self) -> Result<(), KafkaError> {
         Ok(())
     }

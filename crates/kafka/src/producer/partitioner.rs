@@ -30,7 +30,7 @@ fn murmur2(bytes: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// The values of Apache Kafka's own `UtilsTest.testMurmur2`.
+    /// Uses the test values from Apache Kafka's `UtilsTest.testMurmur2`.
     #[test]
     fn murmur2_matches_the_java_client() {
         let known = [

@@ -25,11 +25,12 @@ use crate::reader::fetch;
 /// connection's request timeout.
 const BROKER_TIMEOUT_MS: i32 = 25_000;
 
-/// Maximum wait for an unknown topic. Brokers learn of a new topic at different times, but a long
-/// wait would hide a deleted topic.
+/// Maximum time to retry while the cluster reports a topic as unknown. A new topic takes time to
+/// reach all brokers, but a long wait would delay the error for a deleted topic.
 pub(super) const PROPAGATION: Duration = Duration::from_secs(5);
 
-/// Interval between checks of a blocked queue when no event arrives.
+/// Interval at which the sender rechecks a partition whose batches cannot be sent yet, if no event
+/// wakes it earlier.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// The `acks` value that waits for all in-sync replicas (`acks=all`).
@@ -39,9 +40,10 @@ const ALL: i16 = -1;
 #[derive(Debug)]
 enum Route {
     Unknown,
-    /// The leader or connection failed. It is looked up again once no batch is in flight.
+    /// A request to the partition's leader failed. The leader is looked up again once no batch is
+    /// in flight.
     Wrong,
-    /// A lookup, or the backoff before one, is in progress.
+    /// The partition's leader is being looked up, or the sender is waiting to retry the lookup.
     Sought,
     Known(Leader, Arc<Connection>),
 }
@@ -63,8 +65,8 @@ enum ProduceOutcome {
     Again(String),
     /// The batch exceeds the topic's size limit.
     TooLarge(ErrorCode, String),
-    /// The batch may be stored at an offset that the broker did not report. If a search does not
-    /// find it, the writer fails.
+    /// The broker may have stored the batch, but did not return its offset. The sender searches the
+    /// partition for the batch, and fails the writer if it is not found.
     Unplaced(Option<ErrorCode>, String),
     Broken(Option<ErrorCode>, String),
 }
@@ -84,8 +86,8 @@ pub(super) struct Sender {
     enlisting: bool,
     /// Time at which the cluster first reported each queue's partition as unknown.
     unknown: HashMap<usize, Instant>,
-    /// Index of the first queue that found its connection full. That queue is served first when
-    /// there is room.
+    /// Index of the first batch queue that could not send because its connection had too many
+    /// pending requests. That queue goes first when the connection has room again.
     passed_over: Option<usize>,
     events: JoinSet<Event>,
 }
@@ -114,8 +116,8 @@ impl Sender {
         }
     }
 
-    /// Sends batches until the writer fails. In-flight batches are then abandoned, because nothing
-    /// may follow a failed record.
+    /// Sends batches until the writer fails. In-flight batches are then abandoned, because no
+    /// record may be written after a failed one.
     pub(super) async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         self.introduce(Duration::ZERO);
@@ -134,8 +136,8 @@ impl Sender {
         shared.progress.notify_one();
     }
 
-    /// Sends all batches that are due. Returns the next wake-up time, or `None` once the writer has
-    /// failed.
+    /// Sends all batches that are ready. Returns the time at which to call this again, or `None`
+    /// once the writer has failed.
     fn send_what_is_due(&mut self) -> Option<Instant> {
         let now = Instant::now();
         let shared = Arc::clone(&self.shared);
@@ -160,7 +162,8 @@ impl Sender {
         shared.state().check().ok().map(|()| wake)
     }
 
-    /// Sends one queue's due batches. Returns the time at which to check the queue again.
+    /// Sends the ready batches of one partition's queue. Returns the time at which to check the
+    /// queue again.
     fn advance(&mut self, queue: usize, now: Instant) -> Option<Instant> {
         let shared = Arc::clone(&self.shared);
         loop {
@@ -205,8 +208,8 @@ impl Sender {
         }
     }
 
-    /// Enqueues a Produce request. Returns false if the connection has no room, which a later
-    /// response frees.
+    /// Enqueues a Produce request on the connection. Returns false if the connection has too many
+    /// pending requests.
     fn send(
         &mut self,
         queue: usize,
@@ -276,9 +279,11 @@ impl Sender {
         }
     }
 
-    /// Searches the log for a batch, which stays in flight meanwhile. Apache Kafka's producer
-    /// snapshot holds only the last batch, so after a restart the broker rejects a retry of an
-    /// earlier one as out of order.
+    /// Searches the partition's log to find out whether a batch was stored. The batch counts as in
+    /// flight during the search.
+    ///
+    /// After a restart, Apache Kafka remembers only a producer's last batch. It rejects a retry of
+    /// an earlier batch as out of order, although that batch is stored.
     fn look_for(
         &mut self,
         queue: usize,
@@ -431,7 +436,8 @@ impl Sender {
         });
     }
 
-    /// Invalidates a queue's route after its leader or connection failed.
+    /// Discards a queue's cached partition leader and connection after a request to that leader
+    /// failed.
     fn forget(&mut self, queue: usize) {
         if let Some((Route::Known(leader, _), _)) = self.routes.get(queue) {
             self.cluster.forget(leader);

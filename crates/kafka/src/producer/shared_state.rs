@@ -11,12 +11,14 @@ use super::ack_order::{AckOrder, InFlightLimits, StoredAt};
 use super::batch_queue::{BatchQueue, Producer, Run};
 use crate::{KafkaError, Lease, OutgoingRecord};
 
-/// One of a writer's two independently acknowledged record sequences.
+/// The kind of record that a writer sends. Data records and offset records are numbered and
+/// acknowledged separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RecordClass {
-    /// Records passed to `send`, which are reported by sequence number.
+    /// Data records passed to `Writer::send`. Their acknowledgements are reported to the caller.
     Records,
-    /// Records passed to `offsets`, which waits for them itself.
+    /// Source offset records passed to `Writer::offsets`. That method waits for their
+    /// acknowledgements instead of reporting them.
     Offsets,
 }
 
@@ -27,16 +29,18 @@ pub(super) struct State {
     offsets: AckOrder,
     pub(super) queues: Vec<BatchQueue>,
     places: HashMap<(Arc<str>, i32), usize>,
-    /// Index of the previous record's queue, which is usually also the next record's.
+    /// Index of the batch queue that received the previous record. It is tried first, because
+    /// consecutive records usually go to the same partition.
     last: usize,
     batch_limit: usize,
     /// The producer id and epoch; `None` until the cluster assigns them.
     pub(super) producer: Option<Producer>,
     /// The latest retriable error that concerns no single queue, such as a failed InitProducerId.
     pub(super) trouble: Option<String>,
-    /// If set, records are sent only while this lease is valid.
+    /// If set, the writer sends records only while this lease on a group assignment is valid.
     lease: Option<Lease>,
-    /// The first failure. Once it is set, no pending record is ever reported as durable.
+    /// The writer's first fatal error. Once it is set, no pending record is ever reported as
+    /// durable.
     failure: Option<KafkaError>,
 }
 
@@ -53,7 +57,8 @@ impl State {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// Fails the writer if a record has waited longer than `patience` or the lease has ended.
+    /// Fails the writer if a record has been unacknowledged for longer than `patience`, or if the
+    /// lease on the group assignment has ended.
     pub(super) fn expire(&mut self, now: Instant, patience: Duration) {
         if self.lease.as_ref().is_some_and(|lease| !lease.holds()) {
             self.failure.get_or_insert(KafkaError::LeaseEnded);
@@ -106,8 +111,8 @@ impl State {
         self.last
     }
 
-    /// Records the offsets of stored records. Does nothing after a failure; the next writer
-    /// delivers those records again.
+    /// Marks records as acknowledged and stores their offsets. Does nothing once the writer has
+    /// failed, because the replacement writer will send those records again.
     pub(super) fn settle(&mut self, runs: &[Run], partition: i32, base_offset: i64) {
         if self.failure.is_some() {
             return;
@@ -139,7 +144,8 @@ impl State {
         self.producer = next.or(self.producer);
     }
 
-    /// Makes all batches that still accept records due immediately, without lingering.
+    /// Requests that the partly filled batches of all partitions are sent immediately, without
+    /// waiting for the `linger` time.
     pub(super) fn hurry(&mut self) {
         for queue in &mut self.queues {
             queue.hurry();
@@ -178,7 +184,8 @@ impl SharedState {
         self.state.lock()
     }
 
-    /// Waits up to `at_most` for progress since the last call.
+    /// Waits until the sender task signals progress, for at most `at_most`. Returns immediately if
+    /// it has signalled since the last call.
     pub(super) async fn progress(&self, at_most: Duration) {
         // A timeout is harmless, because the caller checks the state either way.
         let _ = tokio::time::timeout(at_most, self.progress.notified()).await;

@@ -6,7 +6,8 @@ use crate::{KafkaError, OutgoingRecord, Writer};
 
 type Make = Box<dyn Fn() -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
 
-/// A writer for configurations, statuses, streams and edited offsets. Writes are serialized.
+/// A writer that waits until each write is durable, and runs one write at a time. It is used for
+/// configurations, statuses, stream definitions and offset edits.
 pub struct SyncWriter {
     make: Make,
     writer: Mutex<Option<Box<dyn Writer>>>,

@@ -88,8 +88,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Commits the open transaction, or aborts it. A retry is harmless. Returns the producer of the next
-    /// transaction, if its id or epoch has changed.
+    /// Commits or aborts the open transaction with an EndTxn request, which is safe to retry.
+    /// Returns the producer id and epoch for the next transaction if they have changed.
     pub(crate) async fn end(
         &self,
         producer: Producer,
@@ -126,8 +126,11 @@ fn by_topic(partitions: &[TopicPartition]) -> Vec<AddPartitionsToTxnTopic> {
     topics
 }
 
-/// Returns the index and error of the partition that made the request fail. The others report only
-/// `OPERATION_NOT_ATTEMPTED`. A partition missing from the response counts as failed.
+/// Finds the partition that made an AddPartitionsToTxn request fail, and returns its index and
+/// error.
+///
+/// The other partitions report only `OPERATION_NOT_ATTEMPTED`. A partition that is missing from the
+/// response counts as failed.
 fn refusal(
     answer: &AddPartitionsToTxnResponse,
     partitions: &[TopicPartition],

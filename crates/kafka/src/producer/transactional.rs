@@ -22,7 +22,7 @@ use crate::{
 enum Phase {
     /// Nothing has been sent since the last transaction ended.
     Empty,
-    /// Open since this time or slightly later.
+    /// A transaction is open. It started at this time or slightly later.
     Open(Instant),
     /// A commit or abort was requested and has not been confirmed.
     Ending(Instant),
@@ -74,8 +74,10 @@ impl Transactional {
         }
     }
 
-    /// Converts a fencing error to `TransactionTimedOut` or `Fenced`. The cluster uses the same
-    /// codes for both, so the transaction's age decides.
+    /// Converts a broker's fencing error to `TransactionTimedOut` if the transaction was open
+    /// longer than its timeout, and otherwise to `Fenced`.
+    ///
+    /// The cluster uses the same error codes for both cases.
     fn explained(&self, error: KafkaError) -> KafkaError {
         let fenced = [ErrorCode::PRODUCER_FENCED, ErrorCode::INVALID_PRODUCER_EPOCH];
         // In protocol version 2, a commit after the coordinator's own abort looks like a

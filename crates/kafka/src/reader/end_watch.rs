@@ -28,17 +28,17 @@ use crate::reader::{Fetched, OffsetSpec, Watermarks};
 /// offset, is noticed within this time.
 const HOLD: Duration = Duration::from_millis(500);
 
-/// Pause before the next poll once more than `BURST` responses arrive within this duration, so that
-/// a burst of appends is reported once.
+/// Pause between long polls when responses arrive quickly, so that a burst of appends is reported
+/// together. It applies after more than `BURST` responses within this duration.
 const GATHER: Duration = Duration::from_millis(1);
 const BURST: u32 = 3;
 
-/// Byte limit of a poll per partition. A response of half this size also triggers the `GATHER`
-/// pause.
+/// Maximum bytes per partition in a long poll response. After a response of at least half this
+/// size, the next poll is delayed by `GATHER`.
 const POLLED_BYTES: i32 = 32 << 10;
 
-/// Maximum age at which records from a poll are reused instead of fetched again. Older records may
-/// belong to a topic that has since been recreated.
+/// Maximum age at which records received by a long poll may be returned without a new fetch. Older
+/// records could belong to a topic that has since been recreated.
 const FRESH: Duration = Duration::from_millis(50);
 
 type Partition = (String, i32);
@@ -53,7 +53,8 @@ pub(super) struct Watches {
 #[derive(Debug, Default)]
 struct State {
     watched: HashMap<Partition, Watched>,
-    /// The poll of each broker, by address. Notified when a partition is added to it.
+    /// A wake-up signal for each broker's long poll task, by broker address. It is triggered when a
+    /// partition is added to that poll.
     polls: HashMap<String, Arc<Notify>>,
 }
 
@@ -65,7 +66,7 @@ struct Watched {
     polled: Option<Polled>,
 }
 
-/// The records that came with the latest poll.
+/// The records of one partition that the latest long poll returned.
 #[derive(Clone, Debug)]
 struct Polled {
     from: i64,
@@ -104,7 +105,8 @@ impl Watches {
         Ok(self.add(key, edges, leader.address))
     }
 
-    /// Returns the records from `offset` on, if the latest poll brought some.
+    /// Returns a partition's records from `offset` on, if the latest long poll has already received
+    /// them.
     pub(super) fn polled(
         &self,
         topic: &str,
@@ -154,8 +156,10 @@ impl Watches {
         }
     }
 
-    /// Drops partitions without watchers and returns the rest of a broker's partitions. If none
-    /// remain, the poll is unregistered and must end.
+    /// Returns the watched partitions of the broker at `address`, each with its last stable offset.
+    /// Partitions that no longer have a watcher are removed first.
+    ///
+    /// If the result is empty, the broker's long poll is unregistered and its task must exit.
     fn polled_by(&self, address: &str) -> Vec<(Partition, i64)> {
         let mut state = self.state.lock();
         state.watched.retain(|_, watched| watched.edges.receiver_count() > 0);
@@ -169,8 +173,8 @@ impl Watches {
         partitions
     }
 
-    /// Publishes a partition's watermarks and any polled records. Returns true if the watermarks
-    /// changed.
+    /// Sends a partition's watermarks to its watchers, and stores any records that the long poll
+    /// returned. Returns true if the watermarks changed.
     fn tell(&self, key: &Partition, edges: Watermarks, polled: Option<Polled>) -> bool {
         let mut state = self.state.lock();
         let Some(watched) = state.watched.get_mut(key) else { return false };
@@ -249,8 +253,8 @@ impl Poll {
         }
     }
 
-    /// Polls once and returns the delay before the next poll. An early response without changes
-    /// causes a backoff, which prevents a busy loop.
+    /// Sends one long poll request and returns the delay before the next one. If the broker
+    /// responds early with no changes, the delay grows, which prevents a busy loop.
     async fn round(&mut self, partitions: &[(Partition, i64)]) -> Duration {
         let began = Instant::now();
         let added = Arc::clone(&self.added);
@@ -294,7 +298,8 @@ impl Poll {
         connection.call_within(&request(partitions), HOLD + limits.request).await
     }
 
-    /// Publishes the watermarks in a response and recovers the partitions that failed.
+    /// Sends the watermarks in a fetch response to their watchers. For partitions with an error,
+    /// looks up the leader and watermarks again.
     async fn take(&self, partitions: &[(Partition, i64)], answer: FetchResponse) -> PollOutcome {
         let mut failed = Vec::new();
         let mut news = false;
@@ -323,8 +328,8 @@ impl Poll {
         }
     }
 
-    /// Recovers failed partitions. The leader may have moved, or the log may have been truncated
-    /// below the fetch offset.
+    /// Looks up the leader and watermarks again for partitions whose long poll failed. The leader
+    /// may have moved, or the log may have been truncated below the fetch offset.
     async fn find_again(&self, failed: impl Iterator<Item = &Partition>) {
         for key in failed {
             match self.watches.find_again(key).await {
@@ -356,8 +361,8 @@ enum PollOutcome {
     Failed,
 }
 
-/// Builds a request for the records after the last stable offset. The first batch is returned whole
-/// at any size (KIP-74).
+/// Builds the long poll's Fetch request, which waits for records after each partition's last stable
+/// offset. The broker returns the first batch even if it exceeds the size limit (KIP-74).
 fn request(partitions: &[(Partition, i64)]) -> FetchRequest {
     let mut topics: HashMap<&str, Vec<FetchPartition>> = HashMap::new();
     for ((topic, partition), fetch_offset) in partitions {

@@ -31,8 +31,10 @@ pub(crate) async fn fetch(
     })
 }
 
-/// Returns the base offset of the first `wanted` batch from `offset` on, including uncommitted
-/// batches. Returns `None` if it is not found within [`MAX_SEARCH_FETCHES`] fetches.
+/// Searches a partition from `offset` on for a batch that satisfies the predicate `wanted`, and
+/// returns its base offset. Uncommitted batches are searched too.
+///
+/// Returns `None` if no batch matches within [`MAX_SEARCH_FETCHES`] fetches.
 pub(crate) async fn find(
     cluster: &Cluster,
     place: (&str, i32),

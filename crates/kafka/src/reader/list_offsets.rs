@@ -11,7 +11,8 @@ use crate::KafkaError;
 use crate::network::cluster::{Cluster, Failure};
 use crate::reader::{EpochEnd, ListedOffset, OffsetSpec};
 
-/// Reads up to the last stable offset only (rule L8).
+/// The `isolation_level` value for `read_committed`, which reads only up to the last stable offset
+/// (rule L8).
 pub(super) const READ_COMMITTED: i8 = 1;
 
 /// The `replica_id` of a client that is not a replica.
@@ -38,8 +39,9 @@ impl OffsetSpec {
         }
     }
 
-    /// Returns the minimum ListOffsets version that supports this spec at `read_committed`. Like
-    /// Java's admin client, this client never uses an older one, which would return a wrong offset.
+    /// Returns the minimum ListOffsets version that supports this kind of lookup at
+    /// `read_committed`. An older version could return a wrong offset, so it is never used, as in
+    /// Java's admin client.
     const fn needs(self) -> i16 {
         match self {
             Self::MaxTimestamp => 7,

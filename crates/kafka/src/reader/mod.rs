@@ -1,4 +1,6 @@
-//! Reads partitions, with many readers sharing few connections. It may use `network`.
+//! Reads records from partitions without joining a group. Many readers share a few connections.
+//!
+//! Dependency rule: this module may import the `network` module.
 
 mod end_watch;
 pub(crate) mod fetch;
@@ -18,16 +20,18 @@ use crate::network::connection::Limits;
 use crate::{Bootstrap, KafkaError};
 use end_watch::Watches;
 
-/// The offset to look up (KIP-79, KIP-734 and their successors).
+/// Selects the offset that a ListOffsets request looks up in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
-    /// One past the last record that may be read: the last stable offset (rule L8).
+    /// The last stable offset: the offset after the last record that a `read_committed` consumer
+    /// may read.
     Latest,
     /// The record with the greatest timestamp.
     MaxTimestamp,
-    /// The first record whose timestamp, in milliseconds, is this or later.
+    /// The first record whose timestamp is at or after this time, in milliseconds since the Unix
+    /// epoch.
     Timestamp(i64),
 }
 
@@ -36,7 +40,8 @@ pub enum OffsetSpec {
 pub struct ListedOffset {
     /// The offset that was found.
     pub offset: i64,
-    /// Timestamp in milliseconds; -1 for earliest and latest.
+    /// The found record's timestamp in milliseconds. It is -1 for the lookups `Earliest` and
+    /// `Latest`.
     pub timestamp: i64,
     /// Leader epoch; `None` if the broker does not report it.
     pub leader_epoch: Option<i32>,
@@ -45,9 +50,10 @@ pub struct ListedOffset {
 /// The end offset of a leader epoch (KIP-101).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEnd {
-    /// The largest epoch at or below the requested one; -1 if there is none.
+    /// The partition's highest leader epoch that is not above the requested epoch, or -1 if there
+    /// is none.
     pub leader_epoch: i32,
-    /// The first offset after that epoch; -1 if there is none.
+    /// The offset after the last record of `leader_epoch`; -1 if no such epoch is known.
     pub end_offset: i64,
 }
 
@@ -58,7 +64,7 @@ pub struct ReadRecord {
     pub offset: i64,
     /// Timestamp in milliseconds.
     pub timestamp: i64,
-    /// Leader epoch of its batch.
+    /// The leader epoch of the record batch that contains this record.
     pub leader_epoch: i32,
     /// Record key; `None` for a null key.
     pub key: Option<Bytes>,
@@ -91,9 +97,10 @@ pub struct Fetched {
 pub struct Watermarks {
     /// First retained offset.
     pub log_start: i64,
-    /// One past the last durable record.
+    /// The high watermark: the offset after the last durable record.
     pub high_watermark: i64,
-    /// One past the last record that may be read (read_committed).
+    /// The last stable offset: the offset after the last record that a `read_committed` reader may
+    /// read.
     pub last_stable: i64,
 }
 
@@ -176,9 +183,11 @@ impl Reader {
         cluster.persist(|| fetch::fetch(cluster, topic, partition, offset, max_bytes)).await
     }
 
-    /// Watches a partition's watermarks through a long poll that all watchers share. The watch
-    /// survives broker restarts and ends when the last receiver is dropped. The channel closes if
-    /// the partition is deleted.
+    /// Returns a channel that reports changes of a partition's watermarks. All watches share one
+    /// long-polling Fetch request.
+    ///
+    /// The watch survives broker restarts, and ends when the last receiver is dropped. The channel
+    /// closes if the partition is deleted.
     ///
     /// # Errors
     /// Fails if the partition does not exist or the cluster is currently unreachable.
@@ -190,13 +199,16 @@ impl Reader {
         self.watches.watch(topic, partition).await
     }
 
-    /// Returns committed records from `offset` on if the long poll of [`Self::watch`] has just
-    /// received them. A reader at the end of the log then needs no separate fetch.
+    /// Returns committed records from `offset` on, if the background Fetch request of
+    /// [`Self::watch`] has just received them.
+    ///
+    /// This saves a reader at the end of the log from fetching the same records again.
     pub fn polled(&self, topic: &str, partition: i32, offset: i64) -> Option<Fetched> {
         self.polled_at(topic, partition, offset, Instant::now())
     }
 
-    /// Does the same as [`Self::polled`], but judges the age of the records at `now`. For tests.
+    /// A test variant of [`Self::polled`] that uses `now` as the current time when it checks
+    /// whether the polled records are recent enough.
     #[doc(hidden)]
     pub fn polled_at(
         &self,
@@ -250,7 +262,8 @@ impl Reader {
         self.read_from(topic, partition, 0, each).await
     }
 
-    /// Like [`read_all`](Self::read_all), but skips the records below `from`.
+    /// Calls `each` for every record from offset `from` to the last stable offset, and returns the
+    /// offset at which to continue. Starts at the log start offset if that is above `from`.
     ///
     /// # Errors
     /// Fails if the partition cannot be read.
@@ -282,8 +295,9 @@ impl Reader {
         Ok(offset.max(end))
     }
 
-    /// Fetches the next records below `end`. A broker that has just restarted may briefly report a
-    /// lower end offset, so that case is retried.
+    /// Fetches records from `offset` in a partition that is known to extend to offset `end`.
+    /// Retries if the broker returns nothing and reports a lower end, as it briefly can after a
+    /// restart.
     async fn fetch_towards(
         &self,
         topic: &str,
@@ -315,7 +329,8 @@ impl Reader {
         })
     }
 
-    /// Returns the log start offset if it is above `offset`, and otherwise `error`.
+    /// Returns the partition's log start offset if it has moved above `offset`. Otherwise fails
+    /// with `error`.
     async fn start_above(
         &self,
         topic: &str,

@@ -23,7 +23,8 @@ impl Transactions {
         Self { ahead: listed, aborted: HashSet::new() }
     }
 
-    /// Activates the aborted transactions that start at or below `last_offset`.
+    /// Starts skipping the records of each aborted transaction that begins at or below
+    /// `last_offset`.
     fn reach(&mut self, last_offset: i64) {
         while let Some(next) = self.ahead.pop_if(|next| next.first_offset <= last_offset) {
             self.aborted.insert(next.producer_id);

@@ -1,4 +1,6 @@
-//! Security settings, the JAAS parser and SCRAM messages. It does no I/O and uses no other folder.
+//! Security settings, the parser for `sasl.jaas.config`, and SCRAM messages.
+//!
+//! Dependency rule: this module does no I/O and must not import the crate's other modules.
 
 pub(crate) mod jaas;
 pub(crate) mod scram;
@@ -54,7 +56,8 @@ impl fmt::Display for Bootstrap {
     }
 }
 
-/// Kafka's security protocol: `PLAINTEXT` if neither field is set, and `SASL_SSL` if both are.
+/// The TLS and SASL settings of a Kafka client. The two fields together select Kafka's
+/// `security.protocol`: for example, `PLAINTEXT` if neither is set and `SASL_SSL` if both are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
     /// TLS settings; `None` for plaintext.
@@ -64,7 +67,8 @@ pub struct Security {
 }
 
 impl Security {
-    /// Returns SASL without TLS, for connections that stay on this machine.
+    /// Returns settings for SASL authentication without TLS. Use them only for connections within
+    /// one machine.
     pub const fn sasl(sasl: Sasl) -> Self {
         Self { tls: None, sasl: Some(sasl) }
     }

@@ -62,7 +62,7 @@ impl Hash {
     }
 }
 
-/// The exchange after the client's first message.
+/// The state of a SCRAM login after the client has sent its first message.
 pub(crate) struct Begun {
     hash: Hash,
     nonce: String,
@@ -70,7 +70,8 @@ pub(crate) struct Begun {
     bare: String,
 }
 
-/// The exchange after the client's proof, awaiting the broker's signature.
+/// The state of a SCRAM login after the client has sent its proof. The broker's signature is still
+/// to be verified.
 pub(crate) struct Proved {
     hash: Hash,
     server_key: hmac::Tag,
@@ -160,7 +161,7 @@ fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
 mod tests {
     use super::*;
 
-    /// The example of RFC 7677, section 3.
+    /// The client nonce from the example in RFC 7677, section 3.
     const NONCE: &str = "rOprNGfwEbeRWgbNEkqO";
     const SERVER_FIRST: &str =
         "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";

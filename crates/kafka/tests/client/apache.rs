@@ -12,7 +12,7 @@ pub(crate) async fn start(options: &[&str]) -> Arc<KafkaNode> {
     Arc::new(spawn_blocking(start).await.unwrap())
 }
 
-/// Runs `kill` or `resume` without blocking the test's other tasks.
+/// Kills or resumes the Kafka node, as `action` specifies, without blocking the test's other tasks.
 pub(crate) async fn control(node: &Arc<KafkaNode>, action: &'static str) {
     let node = Arc::clone(node);
     spawn_blocking(move || node.control(action)).await.unwrap();

@@ -1,5 +1,5 @@
-//! Checks that every writer must pass, with any delivery guarantee and any broker. Each takes a
-//! writer factory, so the transactional writer runs the same checks.
+//! Tests that every `Writer` implementation must pass, on any broker. Each test takes a writer
+//! factory, so it runs for both the at-least-once and the transactional writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,8 +96,8 @@ pub(crate) async fn acknowledges_in_order_what_is_there(make: Make, server: &mut
     }
 }
 
-/// Checks that offset records are stored when `offsets` returns (in a transaction, `commit`), and
-/// use no sequence number.
+/// Checks that offset records are stored once `offsets` returns, or once `commit` returns in a
+/// transaction. They must not consume the sequence numbers of data records.
 pub(crate) async fn offsets_are_stored_and_not_counted(make: Make, server: &mut Server) {
     server.create_trail().await;
     server.create("offsets", 1, &[("cleanup.policy", "compact")]).await;

@@ -15,8 +15,8 @@ const SETTINGS: ReaderSettings = ReaderSettings {
     retry_for: Duration::from_millis(500),
 };
 
-/// Uses a thread-local metrics recorder, which works because the client's runtime runs on the
-/// test's thread.
+/// Checks the connection and timeout metrics. A thread-local metrics recorder suffices, because the
+/// client runs on the test's thread.
 #[tokio::test]
 async fn connections_and_request_timeouts_are_counted() {
     let recorder = PrometheusBuilder::new().build_recorder();

@@ -56,8 +56,8 @@ impl Asked {
         Reply::Send(self.frame(answer))
     }
 
-    /// Returns the default responses: all of Highwater's API versions, and a topic `trail` with two
-    /// partitions led by the fake.
+    /// Returns the fake broker's default response to this request. The broker supports all of
+    /// Highwater's API versions and leads both partitions of a topic named `trail`.
     pub(crate) fn basics(&self) -> Reply {
         match self.header.api_key {
             ApiKey::ApiVersions => self.answer(&versions(&[])),
@@ -74,7 +74,8 @@ impl Asked {
     }
 }
 
-/// Returns all API versions that Highwater supports, with the maximums overridden by `highest`.
+/// Builds an ApiVersions response with all APIs that Highwater supports. `highest` overrides the
+/// maximum version of individual APIs.
 pub(crate) fn versions(highest: &[(ApiKey, i16)]) -> ApiVersionsResponse {
     let api = |key: &ApiKey| {
         let lower = highest.iter().find(|(lower, _)| lower == key);

@@ -266,8 +266,8 @@ async fn unreachable_error_lists_the_bootstrap_addresses() {
     assert!(matches!(error, KafkaError::Unreachable { .. }));
 }
 
-/// Answers a max-timestamp lookup as Apache Kafka 2.8 or a current broker would, depending on
-/// `highest`.
+/// Answers the requests of a max-timestamp offset lookup, as a broker whose highest ListOffsets
+/// version is `highest`. Panics if the client sends a lookup that this version does not support.
 fn greatest(asked: &Asked, highest: i16, brokers: &MetadataResponse) -> Reply {
     match asked.header.api_key {
         ApiKey::ApiVersions => asked.answer(&versions(&[(ApiKey::ListOffsets, highest)])),
@@ -301,7 +301,8 @@ fn led_by_two(old: u16, new: u16) -> MetadataResponse {
     told
 }
 
-/// KIP-734, as in Java's admin client: only the partitions of an outdated leader fail.
+/// Checks that a max-timestamp lookup (KIP-734) fails only for partitions whose leader is too old
+/// to support it, as in Java's admin client.
 #[tokio::test]
 async fn old_leader_fails_only_its_own_partitions() {
     let new = Fake::start(|asked| greatest(asked, 11, &metadata(asked.port))).await;
@@ -317,8 +318,8 @@ async fn old_leader_fails_only_its_own_partitions() {
     }
 }
 
-/// Starts a broker whose log gets its one record, at offset 5, during a watch's first long poll.
-/// The next long poll notifies `polling` and blocks its connection.
+/// Starts a fake broker that returns one record, at offset 5, to the first long poll. On the second
+/// long poll, it notifies `polling` and does not respond.
 async fn with_one_polled_record(polling: Arc<Notify>) -> Fake {
     const NEVER: Duration = Duration::from_secs(3600);
     let long_polls = AtomicUsize::new(0);
@@ -344,7 +345,7 @@ async fn with_one_polled_record(polling: Arc<Notify>) -> Fake {
     .await
 }
 
-/// Returns a reader that does not give up a blocked long poll during a test.
+/// Returns a reader whose request timeout is too long to expire during a test.
 fn without_timeout(fake: &Fake) -> Reader {
     let request_timeout = Duration::from_secs(3600);
     Reader::with_settings(

@@ -101,7 +101,7 @@ impl Member {
     }
 }
 
-/// Polls both members until they own `counts` partitions.
+/// Polls two consumers until each has the number of assigned partitions given in `counts`.
 async fn share(one: &mut Member, other: &mut Member, counts: (usize, usize)) {
     let deadline = Deadline::start();
     while (one.held.len(), other.held.len()) != counts {
@@ -393,7 +393,8 @@ macro_rules! in_groups {
             )*
         }
 
-        /// All checks share one node, because a node takes seconds to start.
+        /// Runs all consumer group checks on one Apache Kafka node, because a node takes seconds to
+        /// start.
         #[tokio::test(flavor = "multi_thread")]
         async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;

@@ -148,7 +148,8 @@ async fn wrong_host_certificate_is_rejected_unless_verification_is_off() {
     assert!(matches!(ended, KafkaError::Unreachable { .. }), "{ended}");
 }
 
-/// Simulates certificate rotation: connectors must resume once the file is complete.
+/// Checks that a partially written certificate file causes a retry, so that connectors survive
+/// certificate rotation.
 #[tokio::test(flavor = "multi_thread")]
 async fn partially_written_certificate_file_is_retried() {
     let (address, text) = another_host().await;

@@ -36,7 +36,8 @@ impl Server {
         Self::apache_with(&[]).await
     }
 
-    /// Like [`Self::apache`], with more settings for `kafka.sh`.
+    /// Starts Apache Kafka behind the proxy, passing additional `settings` to the `kafka.sh` start
+    /// script.
     pub(crate) async fn apache_with(settings: &[&str]) -> Self {
         let proxy = Proxy::start().await;
         let advertise = format!("advertise={}", proxy.address);
@@ -63,7 +64,8 @@ impl Server {
         assert!(Admin::new(self.reader()).create_topic(&topic).await.unwrap());
     }
 
-    /// Opens the proxy and deletes all non-internal topics.
+    /// Resets the server between checks: lets the proxy forward traffic again, and deletes all
+    /// non-internal topics.
     pub(crate) async fn clear(&self) {
         self.proxy.set(Line::Open);
         let admin = Admin::new(self.reader());
@@ -117,7 +119,8 @@ impl Server {
         self.proxy.set(Line::Open);
     }
 
-    /// Returns the number of restarts that a test may use. Apache Kafka takes seconds for each.
+    /// Returns how many times a test should restart this broker. The number is lower for Apache
+    /// Kafka, which takes seconds to restart.
     pub(crate) fn restarts(&self) -> usize {
         match self.engine {
             Engine::Embedded { .. } => 4,

@@ -1,5 +1,5 @@
-//! Tests of the transactional writer's general and transactional guarantees, on the embedded broker
-//! and on Apache Kafka.
+//! Tests of the transactional writer, on the embedded broker and on Apache Kafka. They cover
+//! transactions and the guarantees that all writers share.
 
 use std::time::{Duration, Instant};
 
@@ -254,7 +254,8 @@ macro_rules! keeps {
             )*
         }
 
-        /// All checks share one node, because a node takes seconds to start.
+        /// Runs all checks of the transactional writer on one Apache Kafka node, because a node
+        /// takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
         async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;

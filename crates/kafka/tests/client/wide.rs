@@ -43,7 +43,8 @@ async fn burst(writer: &mut dyn Writer) {
     timeout(SOON, writer.commit()).await.unwrap().unwrap();
 }
 
-/// On a single thread, the connection's queue fills while the sender enqueues the batches.
+/// Checks that a full request queue does not count as a lost connection. The test runs on one
+/// thread, so the queue fills before the connection can drain it.
 #[tokio::test]
 async fn full_request_queue_is_not_treated_as_a_lost_connection() {
     let asked_metadata = Arc::new(AtomicUsize::new(0));

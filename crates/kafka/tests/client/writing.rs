@@ -14,7 +14,8 @@ macro_rules! keeps {
             }
         )*
 
-        /// All checks share one node, because a node takes seconds to start.
+        /// Runs all checks of the at-least-once writer on one Apache Kafka node, because a node
+        /// takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
         async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;
@@ -41,8 +42,11 @@ keeps! {
     refuses_a_record_above_its_own_limit
 }
 
-/// Runs on its own Kafka node, because a node that had the topic before was seen to remember the
-/// earlier batches.
+/// Checks that the writer finds stored batches that a restarted Kafka no longer recognizes as
+/// duplicates.
+///
+/// The test needs a fresh node. A node that had hosted the topic before was seen to still recognize
+/// them.
 #[tokio::test(flavor = "multi_thread")]
 async fn writer_finds_batches_that_apache_kafka_stored_but_forgot() {
     contract::finds_what_a_broker_stored_and_forgot(at_least_once, &mut Server::apache().await)

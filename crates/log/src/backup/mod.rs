@@ -1,11 +1,14 @@
-//! Point-in-time backup of a log's visible records, in the archive format.
+//! Point-in-time backup and restore of a log's visible records. Backups have the same format as the
+//! archive.
 //!
 //! All partitions are captured at the same moment, so a backup equals what a power loss at that
-//! moment would have left. It contains a stored offset only together with the records that the
-//! offset covers. Internal topics are copied first. Segments from an earlier backup in the same
-//! folder are reused, and that backup stays valid until the new one is complete.
+//! moment would have left. If a backup contains a stored offset, it also contains the records that
+//! the offset covers. Internal topics are copied first.
 //!
-//! This module also contains restore. It uses `log` and everything below it.
+//! Segments from an earlier backup in the same folder are reused. The earlier backup stays valid
+//! until the new one is complete.
+//!
+//! This module may use the `log` module and every module that `log` uses.
 
 mod reader;
 pub(crate) mod restore;
@@ -33,7 +36,8 @@ use crate::{Log, LogError, TopicInfo, Watermarks};
 /// Name of the manifest file of a complete backup.
 pub(crate) const FILE: &str = "backup.json";
 
-/// Name of the marker file that exists until the first backup is complete.
+/// Name of a marker file in the backup folder. The file exists until the first backup into that
+/// folder is complete.
 pub(crate) const UNFINISHED: &str = "backup-unfinished";
 
 const LOCK: &str = ".lock";
@@ -70,7 +74,8 @@ struct TopicSnapshot {
     partitions: Vec<(Arc<Partition>, Watermarks)>,
 }
 
-/// The segment ranges to copy from one partition, and its manifest.
+/// The backup plan for one partition: the segment ranges to copy, and the manifest to write for the
+/// partition.
 struct Plan {
     extracts: Vec<SegmentRange>,
     manifest: PartitionManifest,
@@ -175,7 +180,8 @@ impl Target {
         Ok(Self { fs, dir: dir.to_owned(), before, _lock: lock })
     }
 
-    /// Plans the copy of each topic and adds its size to the expected progress.
+    /// Decides which segments of each topic to back up, and adds their size to the total of the
+    /// progress counter.
     fn plan(
         &self,
         instants: Vec<TopicSnapshot>,
@@ -281,8 +287,8 @@ impl Target {
         self.clear_below(&self.dir, 0, &named)
     }
 
-    /// Recursively removes the topic, partition and segment folders that are not in `named`.
-    /// Entries that do not fit this layout are left alone.
+    /// Recursively removes the backup's topic, partition and segment folders that are not listed in
+    /// `named`. Other kinds of files and folders are left alone.
     fn clear_below(
         &self,
         dir: &Path,
@@ -314,7 +320,8 @@ impl Target {
     }
 }
 
-/// Checks that a folder without a backup is usable, and marks it as unfinished.
+/// Prepares a folder for its first backup: checks that it has no unrelated content, then creates
+/// the `backup-unfinished` marker file.
 fn begin(fs: &dyn FileSystem, dir: &Path) -> Result<(), CopyError> {
     let marker = dir.join(UNFINISHED);
     if fs.exists(&marker).map_err(LogError::io("open", &marker))? {
@@ -352,8 +359,8 @@ impl Plan {
     }
 }
 
-/// Returns the part of a segment below offset `end`. `next` is the base offset of the following
-/// segment.
+/// Selects the batches of a segment that lie below offset `end`, for copying into the backup.
+/// `next` is the base offset of the following segment.
 fn extract(
     segment: &Arc<Segment>,
     next: Option<i64>,

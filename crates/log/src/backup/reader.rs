@@ -25,9 +25,9 @@ pub(crate) struct BackupReader {
 /// The kind of folder that a reader has opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// A point-in-time copy of all topics.
+    /// A backup: a point-in-time copy of all topics.
     Backup { cluster_id: String, producer_ids: i64 },
-    /// Copies of closed segments.
+    /// An archive: copies of closed segments, made before retention deletes them.
     Archive,
 }
 
@@ -61,8 +61,8 @@ impl BackupReader {
         Ok(self)
     }
 
-    /// Finds a topic by name or id. An archive may have gaps, so only the segments after the last
-    /// gap are returned for it.
+    /// Finds a topic's manifest by topic name or id. In an archive, the segments may have gaps in
+    /// their offsets; only the segments after the last gap are returned.
     pub(crate) fn topic(&self, asked: &str) -> Result<TopicManifest, CopyError> {
         let is =
             |topic: &&TopicManifest| topic.topic == asked || topic.topic_id.to_string() == asked;

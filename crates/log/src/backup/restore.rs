@@ -35,7 +35,8 @@ pub struct Restored {
     pub topics: Vec<String>,
     /// Total size of the restored segments, in bytes.
     pub bytes: u64,
-    /// The topic's new id, if its original id was already in use.
+    /// The id assigned to the restored topic if another topic already had its original id.
+    /// Otherwise `None`.
     pub new_id: Option<Uuid>,
 }
 
@@ -91,9 +92,11 @@ fn check_target(fs: &dyn FileSystem, data_dir: &Path) -> Result<(), CopyError> {
 }
 
 impl Log {
-    /// Restores one topic, given by name or id, from a backup or archive. `name` optionally renames
-    /// it. The topic keeps its id unless this log already uses that id. Blocks on disk I/O,
-    /// possibly for a long time, while the log remains available.
+    /// Restores one topic, given by name or id, from a backup or archive. If `name` is set, the
+    /// restored topic gets that name.
+    ///
+    /// The topic keeps its id unless this log already uses that id. The call blocks on disk I/O,
+    /// possibly for a long time. The log remains available meanwhile.
     ///
     /// # Errors
     /// [`LogError::TopicExists`], [`CopyError::TopicInternal`], or another [`CopyError`]. The
@@ -178,8 +181,8 @@ impl Inner {
         Ok(id)
     }
 
-    /// Returns `id`, or a random id if it is in use. Clients could not distinguish two topics with
-    /// the same id.
+    /// Returns `id` if no topic has that id, and otherwise a new random id. Clients could not
+    /// distinguish two topics with the same id.
     fn free_id(&self, id: Uuid) -> Uuid {
         let taken = self.topics.read().values().any(|topic| topic.info.id == id);
         if taken { Uuid::new_v4() } else { id }

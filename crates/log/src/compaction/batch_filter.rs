@@ -51,8 +51,10 @@ impl<'a> BatchFilter<'a> {
         }
     }
 
-    /// Updates the producers' current state. Each producer's last batch is retained, even if empty,
-    /// so that sequence numbers can be recovered without a snapshot.
+    /// Sets the current state of the partition's producers.
+    ///
+    /// Compaction retains each producer's last batch, even if it removes all of the batch's
+    /// records. Sequence numbers can then be recovered without a snapshot.
     pub(super) fn set_producers(&mut self, kept: Vec<ProducerSnapshotEntry>) {
         self.last = kept.into_iter().map(|kept| (kept.producer_id, kept)).collect();
     }
@@ -62,8 +64,10 @@ impl<'a> BatchFilter<'a> {
         std::mem::take(&mut self.entries)
     }
 
-    /// Filters the next batch. The last batch of a segment is retained, even if empty, so that the
-    /// segment ends where the next one begins.
+    /// Decides which records of the next batch compaction retains.
+    ///
+    /// The last batch of a segment is retained even if no records remain in it, so that the segment
+    /// still ends where the next one begins.
     pub(super) fn keep(
         &mut self,
         batch: &Batch,
@@ -178,7 +182,8 @@ mod tests {
         log.iter().flat_map(records).collect()
     }
 
-    /// Filters the whole log with an offset map built from `dirty..end`.
+    /// Compacts the batches in `log`, using the newest offset of each key in the offset range
+    /// `dirty..end`.
     fn pass(log: &[Batch], dirty: i64, end: i64, now_ms: i64) -> Vec<Batch> {
         let mut map = OffsetMap::new(1 << 20, 1000, dirty);
         for record in all(log).iter().filter(|record| (dirty..end).contains(&record.offset)) {
@@ -200,8 +205,8 @@ mod tests {
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
-        /// Below the end of a pass, only each key's newest record remains. Later records are
-        /// untouched, tombstones remain until they expire, and no offset changes.
+        /// Checks that compaction leaves only each key's newest record in the compacted range.
+        /// Later records and unexpired tombstones must remain, and no offset may change.
         #[test]
         fn each_key_keeps_its_newest_record(
             batches in prop::collection::vec(

@@ -1,8 +1,11 @@
 //! A partition's compaction progress, stored in two small files next to its segments.
 //!
-//! `cleaner-checkpoint`: every key below this offset is compacted. It is written after a pass and
-//! may lag. `compaction-point`: batches below this offset may be missing. It is written before a
-//! pass removes the first batch, and recovery treats a gap above it as damage.
+//! `cleaner-checkpoint` stores the offset below which the partition is compacted. It is written
+//! after a compaction pass, so it may be out of date.
+//!
+//! `compaction-point` stores the offset below which compaction may have removed batches. It is
+//! written before a pass removes its first batch. Recovery reports a gap above this offset as
+//! corruption.
 
 use crate::LogError;
 use crate::disk::atomic_file;
@@ -12,22 +15,24 @@ use crate::partition::recovery::recovery_point;
 
 use std::sync::atomic::Ordering;
 
-/// Name of the cleaner checkpoint file. Version 0.1.0 wrote `cleaner-offset-checkpoint`, and could
-/// advance that checkpoint past a tombstone without removing the key's older values. The old file
-/// is ignored, so that the next pass removes those values before the tombstone expires.
+/// Name of the file that stores the offset up to which a partition is compacted.
+///
+/// Version 0.1.0 used the name `cleaner-offset-checkpoint`. It could advance that checkpoint past a
+/// tombstone without removing the key's older values. The old file is therefore ignored, so that
+/// the next pass removes those values before the tombstone expires.
 const CLEANED_TO: &str = "cleaner-checkpoint";
 const POINT: &str = "compaction-point";
 
 impl PartitionDir {
-    /// Returns the offset below which batches may be missing, or 0 if the partition was never
-    /// compacted.
+    /// Returns the offset below which compaction may have removed batches, or 0 if the partition
+    /// was never compacted.
     pub(crate) fn read_compaction_point(&self) -> Result<i64, LogError> {
         let content = atomic_file::read(self.fs.as_ref(), &self.dir.join(POINT))?;
         Ok(content.and_then(|content| recovery_point::parse(&content)).unwrap_or(0))
     }
 
-    /// Durably raises the compaction point, below which batches may be missing, to at least
-    /// `offset`.
+    /// Durably records that compaction may remove batches below `offset`. The stored offset is
+    /// never lowered.
     pub(crate) fn raise_compaction_point(&self, offset: i64) -> Result<(), LogError> {
         // Write even an unchanged value: if an earlier fsync failed, the value just read may not be
         // durable.
@@ -41,9 +46,11 @@ impl PartitionDir {
         self.put_offset(CLEANED_TO, offset)
     }
 
-    /// Caps the compaction point and the cleaner checkpoint at `log_end`, because later appends are
-    /// not compacted. Returns the cleaner checkpoint. Changes are durable after the folder is
-    /// synced.
+    /// Lowers the offsets in the `compaction-point` and `cleaner-checkpoint` files to `log_end` if
+    /// they exceed it, because records appended from there on are not compacted.
+    ///
+    /// Returns the offset up to which the partition is compacted, if known. The changes are durable
+    /// after the folder is synced.
     pub(crate) fn settle_cleaned(&self, log_end: i64) -> Result<Option<i64>, LogError> {
         if self.read_compaction_point()? > log_end {
             let text = recovery_point::to_text(log_end);

@@ -1,5 +1,5 @@
-//! Decides which part of a partition may be compacted, and whether a pass is due. No I/O. The rules
-//! are Kafka's.
+//! Decides which part of a partition may be compacted, and whether compaction needs to run. The
+//! rules are Kafka's. This module does no I/O.
 
 use crate::topic::config::Compaction;
 
@@ -12,7 +12,8 @@ pub(crate) struct ClosedSegment {
     pub(crate) size: u64,
     /// Maximum record timestamp in milliseconds, or -1 if no record has one.
     pub(crate) greatest: i64,
-    /// Timestamp of the first batch, or -1.
+    /// Maximum timestamp of the segment's first batch. It is -1 if the segment is empty or
+    /// `max.compaction.lag.ms` is unlimited.
     pub(crate) first: i64,
 }
 
@@ -41,7 +42,8 @@ pub(crate) struct Cleanable {
 }
 
 impl Cleanable {
-    /// Computes the cleanable range. `closed` lists the closed segments, oldest first.
+    /// Computes the offset range that compaction may process. `closed` lists the closed segments,
+    /// oldest first.
     pub(crate) fn of(
         closed: &[ClosedSegment],
         bounds: &Bounds,
@@ -82,15 +84,16 @@ impl Cleanable {
         if self.dirty_bytes == 0 { 0.0 } else { dirty / (dirty + self.clean_bytes as f64) }
     }
 
-    /// Returns true if a record is overdue or the dirty ratio exceeds the configured minimum.
+    /// Returns true if the partition needs compaction: a record has exceeded
+    /// `max.compaction.lag.ms`, or the uncompacted fraction exceeds `min.cleanable.dirty.ratio`.
     pub(crate) fn is_due(&self, config: &Compaction) -> bool {
         self.dirty_bytes > 0 && (self.is_overdue || self.ratio() > config.min_dirty_ratio)
     }
 }
 
 impl Bounds {
-    /// Returns the first uncompacted offset. A checkpoint outside the log, left by truncation or a
-    /// moved log start, is ignored.
+    /// Returns the first uncompacted offset. The cleaner checkpoint is ignored if it lies outside
+    /// the log, as it can after a truncation or a deletion of records.
     fn first_dirty(&self) -> i64 {
         let lies = |point: &i64| (self.log_start..=self.log_end).contains(point);
         self.cleaned_to.filter(lies).unwrap_or(self.log_start)

@@ -1,5 +1,7 @@
-//! Tracks transactions during compaction, to find aborted batches and markers whose transaction has
-//! no batches left. No I/O. Corresponds to Kafka's `CleanedTransactionMetadata`.
+//! Tracks transactions during compaction, like Kafka's `CleanedTransactionMetadata`.
+//!
+//! It identifies aborted batches, and commit or abort markers whose transaction has no batches
+//! left. It does no I/O.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -17,7 +19,7 @@ struct Ongoing {
     is_seen: bool,
 }
 
-/// Transaction state of a forward scan over a log.
+/// Tracks committed and aborted transactions while compaction reads a partition in offset order.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
     /// Aborted transactions that the scan has not reached, ordered by first offset.
@@ -29,10 +31,11 @@ pub(crate) struct CleanedTransactions {
 /// Compaction's decision about a transaction marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MarkerDecision {
-    /// The marker is retained because its transaction still has a batch. An abort marker carries
-    /// its index entry.
+    /// The commit or abort marker is retained because a batch of its transaction remains. For an
+    /// abort marker, the value is its entry in the transaction index.
     Stays(Option<Entry>),
-    /// The transaction has no batches left, so the marker may be removed after its delete horizon.
+    /// No batch of the transaction remains, so its commit or abort marker may be removed once
+    /// `delete.retention.ms` has passed.
     MayGo,
 }
 
@@ -64,8 +67,10 @@ impl CleanedTransactions {
         }
     }
 
-    /// Processes a control batch. `kind` is `None` for an emptied marker, which may be removed, and
-    /// for other types of control batch, which are retained.
+    /// Decides whether compaction may remove a control batch.
+    ///
+    /// `kind` is `None` in two cases. A marker whose record an earlier pass removed may be removed.
+    /// A control batch that is not a commit or abort marker is retained.
     pub(super) fn meets_marker(
         &mut self,
         header: &BatchHeader,
@@ -86,7 +91,8 @@ impl CleanedTransactions {
         }
     }
 
-    /// Marks as ongoing the aborted transactions that are open at this batch.
+    /// Starts tracking the aborted transactions that have begun by the time the scan reaches this
+    /// batch.
     fn reach(&mut self, header: &BatchHeader) {
         while let Some(Reverse((first_offset, last_offset, producer_id, last_stable_offset))) =
             self.ahead.peek().copied().filter(|Reverse(next)| next.0 <= header.last_offset())

@@ -1,5 +1,5 @@
-//! Log compaction: choosing a partition, rewriting its closed segments and swapping them in. Uses
-//! `partition` and the folders below it.
+//! Log compaction: choosing a partition, rewriting its closed segments and replacing the old files.
+//! This module may use `partition` and the modules that `partition` uses.
 
 mod batch_filter;
 mod checkpoint;

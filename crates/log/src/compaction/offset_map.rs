@@ -24,7 +24,8 @@ struct Slot {
 
 const EMPTY: Slot = Slot { hash: [0; 2], offset: -1 };
 
-/// A hash table of each key's newest offset. It covers all records below [`OffsetMap::end`].
+/// A hash table that maps each record key to its newest offset. The keys of the records below
+/// [`OffsetMap::end`] have been added.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
@@ -34,8 +35,8 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Creates a map for up to `records` records that uses at most about `bytes` of memory. Records
-    /// below `start` count as covered.
+    /// Creates a map for up to `records` records, using at most about `bytes` of memory. Keys will
+    /// be added from offset `start` on.
     pub(crate) fn new(bytes: usize, records: u64, start: i64) -> Self {
         let (used, of) = LOAD;
         let needed = usize::try_from(records).unwrap_or(usize::MAX);
@@ -75,12 +76,12 @@ impl OffsetMap {
         (slot.offset >= 0).then_some(slot.offset)
     }
 
-    /// Returns the offset below which the map covers all records.
+    /// Returns the offset up to which record keys have been added to the map (exclusive).
     pub(crate) fn end(&self) -> i64 {
         self.end
     }
 
-    /// Advances the covered range to `end`. The caller has added all keys below it.
+    /// Records that the keys of all records below offset `end` have been added to the map.
     pub(crate) fn reach(&mut self, end: i64) {
         self.end = self.end.max(end);
     }

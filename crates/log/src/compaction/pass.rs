@@ -19,7 +19,7 @@ use crate::topic::config::{Roll, TopicConfig};
 use crate::topic::hold;
 use crate::{EndMarker, LogError};
 
-/// The time and resource limits of a compaction pass.
+/// The current time for a compaction pass, and the limits on its memory and I/O.
 #[derive(Debug)]
 pub(crate) struct PassLimits {
     pub(crate) now_ms: i64,
@@ -38,7 +38,8 @@ pub(crate) struct PassStats {
     pub(crate) is_complete: bool,
 }
 
-/// The replacement for a group of segments, written under temporary file names.
+/// The compacted segment that will replace a group of segments. Its files still have temporary
+/// names.
 #[derive(Debug)]
 pub(crate) struct Rewritten {
     pub(crate) segment: Segment,
@@ -143,8 +144,8 @@ impl Partition {
         self.note_cleaned(map.end(), epoch)
     }
 
-    /// Builds the offset map from the first dirty offset to the end of the pass, or until the map
-    /// is full. Returns `None` if the pass must stop.
+    /// Builds the map from each key to its newest offset, reading the uncompacted records until the
+    /// map is full. Returns `None` if compaction must stop.
     fn map(
         &self,
         segments: &[Arc<Segment>],
@@ -203,8 +204,8 @@ impl Partition {
         }
     }
 
-    /// Appends the group's retained batches to `into`. Returns whether anything changed, or `None`
-    /// if the pass must stop.
+    /// Appends to the new segment `into` the batches that compaction retains from a group of
+    /// segments. Returns whether compaction changed anything, or `None` if it must stop.
     fn write_kept(
         &self,
         group: &[Arc<Segment>],
@@ -241,8 +242,8 @@ impl Partition {
         means.throttle.passes(bytes as u64) && self.check_usable().is_ok()
     }
 
-    /// Checkpoints that all records below `end` are compacted. Returns false if the partition was
-    /// truncated since `epoch`.
+    /// Records in the cleaner checkpoint that all records below `end` are compacted. Returns false
+    /// if the partition has been truncated since leader epoch `epoch`.
     fn note_cleaned(&self, end: i64, epoch: i32) -> Result<bool, LogError> {
         let _writer = self.writer.lock();
         if self.positions().leader_epoch != epoch {
@@ -256,7 +257,8 @@ impl Partition {
 }
 
 impl ClosedSegment {
-    /// Summarizes the first segment of `pair`. The second segment supplies its end offset.
+    /// Returns the offsets, size and timestamps of the first of two consecutive segments. Its end
+    /// offset is the base offset of the second segment.
     fn of(pair: &[Arc<Segment>], config: &TopicConfig) -> Result<Self, LogError> {
         let [segment, next] = pair else { return Err(LogError::Closed) };
         let segment_end = segment.segment_end();
@@ -372,7 +374,8 @@ impl Extent {
         }
     }
 
-    /// Combines this extent with the following one. Returns `None` on overflow.
+    /// Returns the combined offset range and sizes of these segments and the `next` ones. Returns
+    /// `None` on overflow.
     fn and(&self, next: &Self) -> Option<Self> {
         Some(Self {
             base: self.base,

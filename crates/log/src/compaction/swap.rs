@@ -24,13 +24,14 @@ use crate::segment::scan::{Depth, Scan, Step};
 /// its final name yet.
 const SWAP: &str = ".swap";
 
-/// The index files, which are replaced with the data or rebuilt from it.
+/// The kinds of index file that compaction replaces together with a segment's data file. They can
+/// be rebuilt from the data.
 const INDEXES: [FileKind; 3] =
     [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
 
 impl Partition {
-    /// Replaces `old` with the finished segment `new`. Returns false if `old` no longer exists.
-    /// Delays appends for two folder syncs.
+    /// Replaces the segments `old` with their compacted version, `new`. Returns false if the old
+    /// segments no longer exist. Appends wait while the folder is synced twice.
     ///
     /// # Errors
     /// An I/O error. Either the old segments remain, or the partition is poisoned and finds the new
@@ -135,8 +136,8 @@ impl PartitionDir {
         }
     }
 
-    /// Completes committed swaps that a crash interrupted, and removes uncommitted `.cleaned`
-    /// files.
+    /// Finishes the segment replacements that compaction had committed before a crash. Removes the
+    /// `.cleaned` files of uncommitted replacements.
     pub(crate) fn end_swaps(&self) -> Result<(), LogError> {
         let entries = self.fs.list(&self.dir).map_err(LogError::io("list", &self.dir))?;
         let names = || entries.iter().map(|entry| entry.name.as_str());

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::background::Stop;
 
-/// Time by which a thread may run ahead of the rate before it sleeps.
+/// Time by which a thread may get ahead of its I/O rate limit before it has to sleep.
 const BURST: Duration = Duration::from_millis(100);
 
 /// A rate limiter for one thread's I/O.
@@ -14,7 +14,8 @@ const BURST: Duration = Duration::from_millis(100);
 pub(crate) struct Throttle {
     bytes_per_second: Option<u64>,
     stop: Stop,
-    /// The time until which the bytes counted so far use up the allowed rate.
+    /// The time at which the bytes counted so far would be finished if they were processed at
+    /// exactly the rate limit.
     busy_until: Mutex<Instant>,
 }
 

@@ -16,7 +16,8 @@ pub(crate) fn replace(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Resul
     site!("file.folder", sync_parent(fs, path))
 }
 
-/// Like [`replace`], but the rename is durable only after the caller syncs the folder.
+/// Atomically replaces the file at `path` with `content`. The change is durable only after the
+/// caller syncs the folder.
 pub(crate) fn put(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> Result<(), LogError> {
     let unfinished = with_ending(path, UNFINISHED);
     let written = write_new(fs, &unfinished, content)

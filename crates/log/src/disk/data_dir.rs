@@ -22,7 +22,7 @@ const PRODUCER_IDS: &str = "producer-ids";
 /// Name of the marker file that exists while a backup is being restored.
 pub(crate) const RESTORING: &str = "restore-unfinished";
 
-/// The format of the data directory that this program writes.
+/// The version of the data directory format that this program writes.
 const FORMAT: u32 = 1;
 
 /// A data directory, locked until this value is dropped.
@@ -55,8 +55,8 @@ impl DataDir {
         atomic_file::replace(self.fs.as_ref(), &path, &bytes)
     }
 
-    /// Removes the clean-shutdown marker, so that a later crash is detected, and returns its log
-    /// end offsets. The result is empty after a crash.
+    /// Removes the clean-shutdown marker file, so that a later crash is detected. Returns the log
+    /// end offset that the file lists for each partition, or an empty map after a crash.
     pub(crate) fn take_clean_mark(&self) -> Result<BTreeMap<String, i64>, LogError> {
         let path = self.dir.join(CLEAN);
         let bytes = atomic_file::read(self.fs.as_ref(), &path)?;
@@ -84,7 +84,7 @@ impl DataDir {
 /// The state of a data directory, determined without locking it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Occupancy {
-    /// No log exists there. Opening the log creates it.
+    /// The directory contains no log yet. Opening the log creates one.
     Missing,
     /// The directory has a supported format and is not locked.
     Free,
@@ -183,9 +183,11 @@ fn cluster_id(fs: &dyn FileSystem, path: &Path) -> Result<String, LogError> {
     Ok(cluster_id)
 }
 
-/// Checks that a directory without `meta.properties` has none of the log's other metadata files.
-/// Otherwise the file was lost, and a new cluster id would make clients treat the log as a
-/// different cluster.
+/// Checks that a directory without `meta.properties` is really new, and has none of the log's other
+/// metadata files.
+///
+/// If it has any, `meta.properties` was lost. Generating a new cluster id would then make clients
+/// treat the log as a different cluster.
 fn check_new(fs: &dyn FileSystem, path: &Path) -> Result<(), LogError> {
     let dir = path.parent().unwrap_or(path);
     let entries = fs.list(dir).map_err(LogError::io("list", dir))?;

@@ -10,7 +10,7 @@ pub(crate) enum FileKind {
     TimeIndex,
     TransactionIndex,
     Snapshot,
-    /// A segment tail that recovery truncated and saved.
+    /// A file that preserves the bytes that recovery truncated from the end of a segment.
     Cut,
 }
 
@@ -23,8 +23,10 @@ const KINDS: [(FileKind, &str); 6] = [
     (FileKind::Cut, "cut"),
 ];
 
-/// Returns a file's path: a 20-digit offset and the kind's extension. The offset is a segment's
-/// base offset, or the next offset for a snapshot.
+/// Returns the path of a partition file, such as `00000000000000000042.log`.
+///
+/// `offset` is the segment's base offset. For a producer snapshot, it is the first offset that the
+/// snapshot does not include.
 pub(crate) fn path(dir: &Path, offset: i64, kind: FileKind) -> PathBuf {
     dir.join(format!("{offset:020}.{}", ending(kind)))
 }
@@ -32,7 +34,7 @@ pub(crate) fn path(dir: &Path, offset: i64, kind: FileKind) -> PathBuf {
 /// The suffix of the files of a segment that compaction is still writing.
 pub(crate) const CLEANED: &str = ".cleaned";
 
-/// The write-once files that accompany a segment's data, offset index and time index.
+/// The kinds of file that a segment can have besides its data file, offset index and time index.
 pub(crate) const BESIDE: [FileKind; 2] = [FileKind::Snapshot, FileKind::TransactionIndex];
 
 /// Returns the file extension of `kind`.
@@ -40,7 +42,8 @@ pub(crate) fn ending(kind: FileKind) -> &'static str {
     KINDS.iter().find(|(known, _)| *known == kind).map_or("", |(_, ending)| ending)
 }
 
-/// Returns the kind of segment file with this extension. `cut` files do not belong to a segment.
+/// Returns the kind of segment file that has the extension `ending`. Returns `None` for `cut`,
+/// because those files are not part of a segment.
 pub(crate) fn of_segment(ending: &str) -> Option<FileKind> {
     let kind = KINDS.iter().find(|(_, known)| *known == ending)?.0;
     (kind != FileKind::Cut).then_some(kind)

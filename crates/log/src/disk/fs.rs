@@ -58,7 +58,7 @@ pub trait File: Send + Sync + Debug {
     /// Preallocates `len` bytes at `position` without changing the file's length, so that a full
     /// disk is detected before a write begins.
     fn allocate(&self, position: u64, len: u64) -> io::Result<()>;
-    /// Returns once content and length are on stable storage.
+    /// Syncs the file, so that its content and length survive a power loss.
     fn sync_data(&self) -> io::Result<()>;
     /// Returns the file's length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -81,12 +81,13 @@ pub trait FileSystem: Send + Sync + Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
     /// Creates a folder whose parent exists.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Like [`FileSystem::create_dir`], but only the owner has access, if the system supports
-    /// permissions.
+    /// Creates a folder whose parent exists. Only the owner can access the folder, if the system
+    /// supports permissions.
     fn create_private_dir(&self, path: &Path) -> io::Result<()> {
         self.create_dir(path)
     }
-    /// Returns once the names in the folder are on stable storage.
+    /// Syncs a folder, so that the creations, renames and removals of files in it survive a power
+    /// loss.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Renames a file, replacing any existing file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;

@@ -1,10 +1,12 @@
-//! Disk space that is set aside so that the remedies for a full disk work on a full disk.
+//! Reserved disk space, so that an operator can still delete topics and lower retention on a full
+//! disk.
 //!
-//! Deleting a topic and lowering its retention both write before they free anything. The reserve is
-//! two halves. Each has an empty file with allocated blocks, and further files that hold inodes.
-//! An operation that finds the disk full removes one or both halves, runs again, and
-//! allocates them again. Ordinary appends are rejected until the reserve is whole, because they would
-//! take the released space first.
+//! Both operations must write before they free any space. The reserve has two halves. Each half is
+//! an empty file with preallocated blocks, plus several files that reserve inodes.
+//!
+//! An operation that finds the disk full releases one or both halves and is retried. The reserve is
+//! then allocated again. Until it is complete, ordinary appends are rejected, because they would
+//! use up the released space.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,18 +25,17 @@ const FILES: [&str; 2] = ["disk-reserve.1", "disk-reserve.2"];
 /// five inodes before retention frees any.
 const SPARE_INODES: u64 = 8;
 
-/// Allocation step of the disk reserve, in bytes. Small steps let the reserve take whatever space
-/// is free, even if that is less than it needs.
+/// Number of bytes that the disk reserve allocates at a time. Small steps let it claim the
+/// available space even if the full amount is not free.
 pub(crate) const STEP: u64 = 64 << 10;
 
-/// Divisor of the volume's size that gives the maximum size of the disk reserve.
+/// Limits the disk reserve to 1/32 of the volume's size.
 const VOLUME_DIVISOR: u64 = 32;
 
 /// The reason for using the reserve, which decides how much of it is available.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose {
-    /// An operation that keeps the server manageable but frees no space. It may use half of the
-    /// reserve.
+    /// An administrative operation that frees no disk space. It may use half of the reserved space.
     Control,
     /// An operation that frees space. It may use the whole reserve.
     Cleanup,
@@ -63,7 +64,8 @@ struct State {
 pub(crate) struct Loan<'a>(&'a Reserve);
 
 impl Reserve {
-    /// Describes a reserve of at most `bytes`. [`Self::refill`] allocates it.
+    /// Creates the handle for a disk reserve of at most `bytes`. No space is allocated until
+    /// [`Self::refill`] is called.
     pub(crate) fn new(fs: Arc<dyn FileSystem>, dir: &Path, bytes: u64) -> Self {
         let volume = fs.volume(dir).filter(|volume| volume.total > 0);
         let bytes = volume.map_or(bytes, |volume| bytes.min(volume.total / VOLUME_DIVISOR));
@@ -72,8 +74,8 @@ impl Reserve {
         Self { fs, dir: dir.to_owned(), file_bytes, state, is_short }
     }
 
-    /// Returns true while part of the reserve is released for an operation or could not be
-    /// allocated.
+    /// Returns true if the disk reserve is incomplete, because an operation is using part of it or
+    /// the space could not be allocated.
     pub(crate) fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
     }
@@ -87,7 +89,8 @@ impl Reserve {
         })
     }
 
-    /// Runs `operation`, and runs it again with released space if the disk is full.
+    /// Runs `operation`. If it fails because the disk is full, releases reserved disk space and
+    /// runs it again.
     pub(crate) fn spend<T>(
         &self,
         purpose: Purpose,
@@ -123,8 +126,8 @@ impl Reserve {
         Loan(self)
     }
 
-    /// Allocates as much of the reserve's missing space as the disk has. Does nothing while the
-    /// reserve is on loan.
+    /// Allocates the missing part of the disk reserve, as far as free space allows. Does nothing
+    /// while an operation is using the released space.
     pub(crate) fn refill(&self) {
         let mut state = self.state.lock();
         if state.loans > 0 {

@@ -1,8 +1,8 @@
-//! Accounting of the log's total size against its limit.
+//! Tracks the log's total size and enforces its limit.
 //!
 //! At the limit, or on a full disk, appends are rejected and retention runs early. If that frees
-//! nothing, retention holds are broken. Records within their topic's own retention are never
-//! removed: the operator decides what to delete by lowering retention.
+//! nothing, retention holds are overridden. Records that are still within their topic's retention
+//! time and size are never removed. To delete those, the operator lowers the topic's retention.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,25 +17,25 @@ use crate::LogError;
 /// within this time.
 const RECENT_MS: i64 = 5000;
 
-/// Free bytes at which the log no longer counts as full once `RECENT_MS` has passed, even if the
-/// rejected append was larger.
+/// Free space, in bytes, that is enough to stop reporting the log as full. It applies once the last
+/// rejected append is older than `RECENT_MS`, however large that append was.
 const ENOUGH_ROOM: u64 = 1 << 20;
 
-/// Bytes by which control topics, which an operator needs to manage a full server, may exceed the
-/// log's size limit.
+/// Bytes by which appends to the server's control topics may exceed the log's size limit. An
+/// operator needs these topics to manage a full server.
 const CONTROL_HEADROOM: u64 = 16 << 20;
 
-/// Divisor of the log's size limit that gives the maximum segment size. Segments must be small
-/// because retention frees only whole segments.
+/// Limits each segment to 1/16 of the log's total size limit. Segments must be small because
+/// retention deletes only whole segments.
 const SEGMENT_DIVISOR: u64 = 16;
 
-/// Lower bound on the maximum segment size that is derived from the log's size limit, in bytes.
+/// The log's total size limit never forces segments to be smaller than this many bytes.
 const MIN_SEGMENT_BYTES: u64 = 1 << 20;
 
-/// The log's use of its disk.
+/// The log's disk usage: its size, its size limit and the free space of its volume.
 #[derive(Clone, Debug)]
 pub struct Usage {
-    /// Bytes of all partitions.
+    /// Total size of all partitions, in bytes.
     pub held_bytes: u64,
     /// The limit on `held_bytes`, if there is one.
     pub limit_bytes: Option<u64>,
@@ -102,7 +102,8 @@ impl Space {
         Some(self.most.load(Ordering::Relaxed)).filter(|most| *most != ALL)
     }
 
-    /// Returns the size at which a segment is closed, whatever its topic's `segment.bytes` allows.
+    /// Returns the maximum segment size in bytes that the log's total size limit allows. It applies
+    /// even if a topic's `segment.bytes` is larger.
     pub(crate) fn max_segment_bytes(&self) -> u64 {
         self.most().map_or(ALL, |most| (most / SEGMENT_DIVISOR).max(MIN_SEGMENT_BYTES))
     }
@@ -136,7 +137,8 @@ impl Space {
         self.most().is_some_and(|most| self.held() >= most / 10 * 9) || self.reserve.is_volume_low()
     }
 
-    /// Returns the usage. The log stops being full when there is room, even if nobody appends.
+    /// Returns the log's current disk usage. Whether the log is full is recomputed on each call, so
+    /// the condition clears even if no append is attempted.
     pub(crate) fn usage(&self, volume: Option<Volume>, now_ms: i64) -> Usage {
         let mut fullness = self.fullness.lock();
         let recent = fullness.rejection.filter(|it| now_ms.saturating_sub(it.at_ms) < RECENT_MS);
@@ -177,8 +179,8 @@ impl PartitionUsage {
         Self { space, held: AtomicU64::new(0) }
     }
 
-    /// Checks that `bytes` more bytes fit. Partitions that check concurrently may exceed the limit
-    /// by one append each.
+    /// Checks that the log has room for an append of `bytes`. Concurrent appends to different
+    /// partitions can each pass the check and together exceed the size limit.
     pub(crate) fn check(&self, bytes: u64, is_control: bool) -> Result<(), LogError> {
         if is_control {
             return self.space.check_limit(bytes, CONTROL_HEADROOM);
@@ -192,7 +194,7 @@ impl PartitionUsage {
         self.space.held.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Sets the partition's size and adjusts the total.
+    /// Records the partition's size in bytes and updates the log's total size.
     pub(crate) fn set(&self, bytes: u64) {
         let before = self.held.swap(bytes, Ordering::Relaxed);
         // Wraps on purpose: the difference may be negative.

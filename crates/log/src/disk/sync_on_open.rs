@@ -1,4 +1,5 @@
-//! Syncs data that recovery may have read only from the page cache.
+//! Syncs files when they are opened for recovery. After a process crash, their content may exist
+//! only in the page cache.
 
 use std::path::Path;
 
@@ -6,16 +7,18 @@ use super::atomic_file::{self, UNFINISHED, with_ending};
 use super::fs::{File, FileSystem, OpenMode};
 use crate::LogError;
 
-/// Suffix of the marker that records a failed fsync of a file. The marker matters only while the
-/// page cache survives, so it need not be durable.
+/// Suffix of a marker file that records that the fsync of another file failed. The marker is not
+/// synced, because it is needed only until a reboot clears the page cache.
 const UNSYNCED_SUFFIX: &str = "-unsynced";
 
 /// Bytes copied at a time.
 const PIECE: u64 = 1 << 20;
 
-/// Makes a file's content durable. After a failed fsync, the kernel may mark the pages clean
-/// without writing them, and a later fsync would falsely succeed. The content is then copied to a
-/// new file, also on later attempts.
+/// Syncs a file. If the fsync fails, or failed on an earlier attempt, copies the content to a new
+/// file instead.
+///
+/// After a failed fsync, the kernel may mark the pages clean without writing them, so a second
+/// fsync could falsely succeed.
 pub(crate) fn settle(fs: &dyn FileSystem, path: &Path, file: &dyn File) -> Result<(), LogError> {
     let note = with_ending(path, UNSYNCED_SUFFIX);
     if !fs.exists(&note).map_err(LogError::io("open", &note))? {

@@ -45,8 +45,8 @@ impl Inner {
         taken
     }
 
-    /// Runs retention without waiting for the archive, if the archive is failing or absent. Called
-    /// when the log is full. Returns the number of deleted segments.
+    /// Frees space in a full log by deleting expired segments that are not yet archived. Applies
+    /// only if the archive is failing or absent. Returns the number of deleted segments.
     pub(crate) fn give_up_archive(&self, now_ms: i64) -> usize {
         let without = self.archive.as_ref().is_none_or(|archive| archive.fault().is_some());
         if !without {
@@ -65,7 +65,7 @@ impl Inner {
 }
 
 impl Archive {
-    /// Cancels the copy in progress.
+    /// Cancels the copy of the segment that is currently being archived.
     pub(crate) fn stop(&self) {
         self.progress.stop();
     }

@@ -1,5 +1,7 @@
-//! Breaking retention holds when the log is full (rule L7). Holds are broken one topic at a time,
-//! and each is logged as an error.
+//! Overrides retention holds when the log is full, so that the records they protect can be deleted
+//! (rule L7).
+//!
+//! One topic is processed at a time. Each overridden hold is logged as an error.
 
 use std::sync::Arc;
 
@@ -10,8 +12,10 @@ use crate::topic::hold::{self, Hold};
 use crate::{LogError, PartitionState, TopicConfig};
 
 impl Inner {
-    /// Marks retention holds as broken if records that they protect were deleted. The holds are
-    /// compared with the log start offsets, so that a crash cannot hide a broken hold.
+    /// Marks a retention hold as broken if records that it protects were deleted.
+    ///
+    /// This is detected by comparing the hold with each partition's log start offset, so it also
+    /// works after a crash.
     pub(crate) fn mark_broken_holds(&self, now_ms: i64) {
         let topics: Vec<Topic> = self.topics.read().values().cloned().collect();
         for topic in topics.iter().filter(|topic| !topic.info.config.holds.is_empty()) {
@@ -47,9 +51,11 @@ impl Inner {
         Ok(())
     }
 
-    /// Runs retention on one topic while ignoring its retention holds, as a last resort when
-    /// appends are rejected. Picks the topic where this frees the most space. Returns the number of
+    /// Runs retention on one topic while ignoring its retention holds. Returns the number of
     /// deleted segments.
+    ///
+    /// This is the last resort when the log is full. It picks the topic where the most space can be
+    /// freed.
     pub(crate) fn break_holds(&self, now_ms: i64) -> usize {
         let works = self.archive.as_ref().is_some_and(|archive| archive.fault().is_none());
         let spare =

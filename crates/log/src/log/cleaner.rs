@@ -1,4 +1,5 @@
-//! The compaction thread. It compacts one partition at a time, highest dirty ratio first.
+//! The compaction thread. It compacts one partition at a time, starting with the one that has the
+//! highest fraction of uncompacted bytes.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -16,11 +17,11 @@ use crate::wall_clock::now_ms;
 /// Settings of the compaction thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CompactionConfig {
-    /// Interval between searches for partitions to compact. Applies only if housekeeping is
-    /// enabled.
+    /// Interval between searches for partitions to compact. Applies only if
+    /// [`LogConfig::housekeeping`](crate::LogConfig::housekeeping) is set.
     pub interval: Duration,
-    /// Memory for the offset map, in bytes. Each key needs 27 bytes. If the keys do not fit, a pass
-    /// covers less of the partition.
+    /// Memory in bytes for compaction's map from keys to offsets. Each key needs 27 bytes. If the
+    /// keys do not all fit, one pass compacts only part of the partition.
     pub buffer_bytes: usize,
     /// Compaction I/O limit in bytes per second. `None` means unlimited.
     pub bytes_per_second: Option<u64>,
@@ -49,7 +50,7 @@ pub(crate) fn run(log: &Weak<Inner>, stop: &Stop, config: &CompactionConfig) {
 }
 
 impl Inner {
-    /// Runs all due compaction passes and returns their number.
+    /// Compacts the partitions that need compaction. Returns the number of compaction passes.
     pub(crate) fn run_compaction(&self, now_ms: i64) -> usize {
         let buffer_bytes = self.config.compaction.buffer_bytes;
         let throttle = Throttle::new(None, Stop::default());
@@ -63,7 +64,8 @@ impl Inner {
         passes
     }
 
-    /// Returns the partition with the highest dirty ratio among those due for compaction.
+    /// Returns the partition to compact next: among those that need compaction, the one with the
+    /// highest fraction of uncompacted bytes.
     fn dirtiest(&self, now_ms: i64) -> Option<(Arc<Partition>, Cleanable)> {
         let mut dirtiest: Option<(Arc<Partition>, Cleanable)> = None;
         let (mut most, mut waiting) = (0.0, 0);
@@ -85,8 +87,8 @@ impl Inner {
 }
 
 impl Partition {
-    /// Runs a pass and records its metrics. A failure is logged and retried after a backoff.
-    /// Returns false if the pass was abandoned.
+    /// Runs one compaction pass and records its metrics. A failure is logged and retried after a
+    /// backoff. Returns false if the pass was stopped early.
     fn clean_and_tell(&self, cleanable: &Cleanable, means: &PassLimits) -> bool {
         let began = Instant::now();
         let partition = self.place.name();

@@ -37,7 +37,8 @@ use cleaner::CompactionConfig;
 /// Number of producer ids reserved on disk at a time. A crash skips the unused ones.
 const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// Producer ids at or above this value are assumed to be made up by a client.
+/// Producer ids at or above this value are too high to have been allocated by the log, so a client
+/// must have invented them.
 const NEVER_GIVEN: i64 = i64::MAX / 2;
 
 /// Settings of a [`Log`].
@@ -46,12 +47,13 @@ pub struct LogConfig {
     /// Number of threads that sync partitions. With 0, nothing is synced until [`Partition::flush`]
     /// is called.
     pub flush_threads: usize,
-    /// Interval between checks for partitions to reopen and segments to roll by time. With `None`,
-    /// the checks run only in [`Log::housekeep`].
+    /// Interval between background checks that reopen failed partitions and close segments that
+    /// have reached their age limit. With `None`, the checks run only in [`Log::housekeep`].
     pub housekeeping: Option<Duration>,
-    /// Sync interval for topics with `highwater.flush=interval`. Requires housekeeping.
+    /// Interval between syncs of topics with `highwater.flush=interval`. Applies only if
+    /// [`Self::housekeeping`] is set.
     pub flush_interval: Duration,
-    /// Interval between retention runs. Requires housekeeping.
+    /// Interval between retention runs. Applies only if [`Self::housekeeping`] is set.
     pub retention_interval: Duration,
     /// Limit on the total size of all partitions, in bytes. Appends that exceed it are rejected
     /// until space is freed. `None` means no limit.
@@ -120,7 +122,7 @@ pub(crate) struct Topic {
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     next: i64,
-    /// The first producer id that is not reserved on disk.
+    /// The end (exclusive) of the block of producer ids that has been reserved on disk.
     pub(crate) end: i64,
 }
 
@@ -238,8 +240,8 @@ impl Log {
         self.inner.directory.fs.volume(self.dir())
     }
 
-    /// Returns the bytes held, the limit, the volume's space, and whether the log is full. It costs one
-    /// `statvfs` call.
+    /// Returns the log's size, its size limit, the volume's free space, and whether the log is
+    /// full. Makes one `statvfs` call.
     pub fn usage(&self) -> Usage {
         self.inner.space.usage(self.volume(), now_ms())
     }
@@ -404,14 +406,16 @@ impl Log {
         self.inner.housekeep(now_ms);
     }
 
-    /// Removes closed segments by time and size; returns how many.
+    /// Deletes the segments that exceed their topic's retention time or size. Returns the number of
+    /// deleted segments.
     pub fn run_retention(&self, now_ms: i64) -> usize {
         self.inner.run_retention(now_ms)
     }
 
-    /// Frees space as if an append had been rejected. Runs retention, and if that frees nothing,
-    /// breaks the holds that retain the most data (rule L7). Returns the number of deleted
-    /// segments.
+    /// Frees disk space as the log does when it is full. Returns the number of deleted segments.
+    ///
+    /// Runs retention first. If that frees nothing, overrides the retention holds that keep the
+    /// most data (rule L7).
     pub fn make_room(&self, now_ms: i64) -> usize {
         self.inner.make_room(now_ms)
     }
@@ -432,7 +436,7 @@ impl Log {
         self.inner.archive.as_ref().map_or_else(Vec::new, |archive| archive.gaps())
     }
 
-    /// Runs all due compaction passes and returns their number.
+    /// Compacts the partitions that need compaction. Returns the number of compaction passes.
     pub fn run_compaction(&self, now_ms: i64) -> usize {
         self.inner.run_compaction(now_ms)
     }
@@ -485,7 +489,8 @@ impl Inner {
         if *self.closed.lock() { Err(LogError::Closed) } else { Ok(()) }
     }
 
-    /// Runs a step towards freeing space, with the disk reserve if the disk is full.
+    /// Runs `step`, which is part of an operation that frees space. If the disk is full, retries it
+    /// with the reserved disk space released.
     fn cleanup(&self, step: impl FnMut() -> Result<(), LogError>) -> Result<(), LogError> {
         self.space.reserve.spend(Purpose::Cleanup, step)
     }
@@ -618,9 +623,10 @@ impl Inner {
         site!("topic_made.folder", self.sync_dir())
     }
 
-    /// Removes the files and then the catalog entry of a topic that is marked unfinished (partly
-    /// created or deleted). That state must already be durable, through the catalog change or, at
-    /// startup, the sync that removed the clean-shutdown marker.
+    /// Removes the files of a partly created or partly deleted topic, and then its catalog entry.
+    ///
+    /// The topic must already be durably marked as unfinished in the catalog. At startup, the
+    /// folder sync that removes the clean-shutdown marker ensures this.
     pub(crate) fn discard(
         &self,
         catalog: &mut Catalog,

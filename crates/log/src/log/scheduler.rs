@@ -48,8 +48,10 @@ impl Inner {
         }
     }
 
-    /// Frees space after rejected appends. Tries these steps until one deletes segments: normal
-    /// retention, retention without waiting for a failing archive, and breaking holds (rule L7).
+    /// Frees disk space after an append was rejected, and returns the number of deleted segments.
+    ///
+    /// Normal retention runs first. If that deletes nothing, retention stops waiting for a failing
+    /// archive. As a last resort, retention holds are overridden (rule L7).
     pub(super) fn make_room(&self, now_ms: i64) -> usize {
         let steps = [Self::run_retention, Self::give_up_archive, Self::break_holds];
         steps.iter().map(|step| step(self, now_ms)).find(|removed| *removed > 0).unwrap_or(0)
@@ -84,7 +86,8 @@ impl Inner {
 }
 
 impl Partition {
-    /// Returns true if `bound_ms` has passed since a call last found the partition fully synced.
+    /// Returns true if the partition has had unsynced records for at least `bound_ms` milliseconds.
+    /// The time counts from the last call that found no unsynced records.
     fn is_flush_due(&self, now_ms: i64, bound_ms: i64) -> bool {
         if self.unsynced() == 0 {
             self.unsynced_since_ms.store(now_ms, Ordering::Relaxed);

@@ -21,8 +21,10 @@ use crate::segment::{Segment, Stamped};
 use crate::topic::config::{Flush, StoredAs, TopicConfig};
 use crate::{LogError, OpenTransaction};
 
-/// Topics that accept writes when the log is full. This lets an operator pause, change and delete
-/// connectors and streams, and lets open transactions, which block retention, end.
+/// Topics that still accept writes when the log is full.
+///
+/// An operator needs them to pause, change and delete connectors and streams. They are also needed
+/// to end open transactions, which block retention.
 const CONTROL_TOPICS: [&str; 4] =
     ["highwater.configs", "highwater.status", "highwater.streams", "__transaction_state"];
 
@@ -42,15 +44,15 @@ impl AppendOptions {
     }
 }
 
-/// The offsets and timestamp that an append received.
+/// The result of an append: the offsets and the timestamp assigned to the records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Appended {
     /// Offset of the first record, or -1 for a duplicate whose offsets are no longer known.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// The log append time, if the topic uses it. For a duplicate, the original batch's maximum
-    /// timestamp.
+    /// The timestamp assigned to the records if the topic uses `LogAppendTime`. If the batch was a
+    /// duplicate, this is the original batch's maximum timestamp.
     pub log_append_time_ms: Option<i64>,
     /// The partition's log start offset.
     pub log_start_offset: i64,
@@ -59,10 +61,11 @@ pub struct Appended {
 }
 
 impl Partition {
-    /// Validates a client's batches, assigns offsets and writes them to the page cache.
-    /// [`Partition::durable`] waits until they are visible and durable. An idempotent producer must
-    /// send one batch per call, and a duplicate returns the original offsets. May block on disk I/O
-    /// when a segment rolls.
+    /// Validates a client's batches, assigns offsets and writes the batches to the page cache.
+    ///
+    /// Call [`Partition::durable`] to wait until they are visible and durable. An idempotent
+    /// producer must send one batch per call. For a duplicate batch, the original offsets are
+    /// returned. The call may block on disk I/O when a new segment is started.
     ///
     /// # Errors
     /// See [`LogError`]. Nothing is written on error.
@@ -81,7 +84,7 @@ impl Partition {
         CONTROL_TOPICS.contains(&self.place.topic.as_str())
     }
 
-    /// Runs `operation` with the disk reserve if the disk is full.
+    /// Runs `operation`. If the disk is full, retries it with reserved disk space released.
     pub(crate) fn spend<T>(
         &self,
         purpose: Purpose,
@@ -111,10 +114,11 @@ impl Partition {
         Ok(appended)
     }
 
-    /// Appends the marker that ends a producer's transaction in this partition. The marker is
-    /// appended even without an open transaction, because it may fence the producer. It is also
-    /// accepted at the size limit, because it unblocks readers. [`Partition::durable`] waits for
-    /// it, as for any append.
+    /// Appends the commit or abort marker that ends a producer's transaction in this partition.
+    ///
+    /// The marker is appended even if no transaction is open, because its epoch may fence the
+    /// producer. The log's size limit does not apply, because the marker unblocks `read_committed`
+    /// readers. Call [`Partition::durable`] to wait until the marker is durable.
     ///
     /// # Errors
     /// [`LogError::InvalidProducerEpoch`], [`LogError::CoordinatorFenced`] or an I/O error. Nothing
@@ -149,8 +153,8 @@ impl Partition {
         }
     }
 
-    /// Records a rejection for lack of space. Logs once when the partition becomes full, and once
-    /// when it accepts writes again.
+    /// Records whether an append was rejected for lack of space. Logs once when the partition
+    /// becomes full, and once when it accepts writes again.
     fn tell_space(&self, appended: &Result<Appended, LogError>, bytes: u64) {
         let full = match appended {
             Ok(_) => false,
@@ -207,7 +211,8 @@ impl Partition {
         }
     }
 
-    /// Writes validated batches. If `marker` is set, `checked` holds only that marker's batch.
+    /// Writes validated batches to the active segment. If `marker` is set, `checked` must contain
+    /// only the control batch of that transaction marker.
     fn write(
         &self,
         writer: &mut Writer,
@@ -304,8 +309,7 @@ impl Partition {
     }
 }
 
-/// A validated batch that is ready for offset assignment. Its bytes were copied only if their
-/// memory was shared.
+/// A validated record batch that is ready to have its offsets assigned.
 #[derive(Debug)]
 struct Checked {
     header: BatchHeader,
@@ -418,8 +422,8 @@ fn check_size(size: usize, config: &TopicConfig) -> Result<(), LogError> {
     if size > most { Err(LogError::RecordTooLarge { size, most }) } else { Ok(()) }
 }
 
-/// Distinguishes corruption in transit, which is retriable, from a batch that the producer built
-/// incorrectly.
+/// Converts a batch decoding error to a log error. Corruption in transit is retriable; a batch that
+/// the producer built incorrectly is not.
 pub(super) fn classify(error: BatchError) -> LogError {
     match error {
         BatchError::Cut { .. } | BatchError::Crc { .. } | BatchError::Length { .. } => {

@@ -91,7 +91,7 @@ impl PartitionDir {
         self.put(METADATA, &self.metadata())
     }
 
-    /// Refuses a folder that belongs to another topic of the same name.
+    /// Fails if the partition folder belongs to a different topic that had the same name.
     pub(crate) fn check_metadata(&self) -> Result<(), LogError> {
         let (path, text) = self.read(METADATA)?;
         if text.as_deref() == Some(self.metadata().as_str()) {

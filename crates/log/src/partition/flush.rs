@@ -25,7 +25,7 @@ pub(crate) struct FlushQueue {
 #[derive(Debug, Default)]
 struct Waiting {
     partitions: VecDeque<Arc<Partition>>,
-    /// True while the pool has running threads. Otherwise nothing is queued.
+    /// True while the flush threads are running. While it is false, sync requests are not queued.
     manned: bool,
 }
 
@@ -151,9 +151,11 @@ impl Partition {
         Ok(())
     }
 
-    /// Stops a partition whose data may not be on disk. After a failed fsync, the kernel may
-    /// discard the data and report success next time. The sync is therefore never retried, and the
-    /// partition is reopened instead.
+    /// Marks the partition as failed after an fsync error, so that it rejects appends until it is
+    /// reopened.
+    ///
+    /// The fsync is never retried, because the kernel may have discarded the data and would then
+    /// report success.
     pub(crate) fn poison(&self, error: &LogError) -> LogError {
         let poisoned = self.poisoned(&error.cause());
         tracing::error!(partition = self.place.name(), %error, "a partition stopped after a storage error and will be reopened");

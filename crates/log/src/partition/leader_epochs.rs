@@ -1,8 +1,10 @@
 //! Leader epochs and their start offsets (Kafka's `leader-epoch-checkpoint`).
 //!
-//! An epoch begins whenever history may have changed: after a truncation, after a failed fsync, and
-//! after an unclean shutdown of a topic whose records are visible before they are fsynced (rules
-//! L1, L2). The last entry is the current epoch, even if it has no records.
+//! A new epoch begins whenever records that a client saw may have been lost (rules L1, L2). This
+//! happens after a truncation and after a failed fsync. It also happens after a crash, if the topic
+//! makes records visible before they are synced.
+//!
+//! The last entry is the current epoch, even if it has no records.
 
 /// The leader epochs of one partition, oldest first. Epochs and start offsets both increase
 /// strictly.
@@ -22,7 +24,8 @@ impl LeaderEpochs {
         Self::parse(&Self { entries }.to_text())
     }
 
-    /// Returns the first epoch and all others that start below `end`, with their start offsets.
+    /// Returns the leader epochs that start below offset `end`, each with its start offset. The
+    /// oldest epoch is always included.
     pub(crate) fn below(&self, end: i64) -> Vec<(i32, i64)> {
         let (first, others) = match self.entries.split_first() {
             Some((first, others)) => (Some(*first), others),
@@ -48,8 +51,8 @@ impl LeaderEpochs {
         self.entries.last().map_or(0, |(epoch, _)| *epoch)
     }
 
-    /// Returns the epoch for ListOffsets earliest: the oldest epoch if it starts at or below
-    /// `log_start`, otherwise -1.
+    /// Returns the leader epoch to report with the earliest offset in a ListOffsets response. This
+    /// is the oldest known epoch, or -1 if that epoch starts after `log_start`.
     pub(crate) fn earliest(&self, log_start: i64) -> i32 {
         self.entries
             .first()
@@ -79,8 +82,10 @@ impl LeaderEpochs {
         self.entries.last().is_some_and(|(_, start)| *start > log_end)
     }
 
-    /// Returns the greatest known epoch at or below `epoch` and its exclusive end offset, following
-    /// Kafka's rule for OffsetForLeaderEpoch. Returns (-1, -1) if unknown.
+    /// Answers an OffsetForLeaderEpoch request as Kafka does.
+    ///
+    /// Returns the greatest known leader epoch at or below `epoch`, and the offset after its last
+    /// record. Returns (-1, -1) if the epoch is unknown.
     pub(crate) fn end(&self, epoch: i32, log_end: i64) -> (i32, i64) {
         if epoch == -1 {
             // -1 is the undefined epoch, which has no end offset.

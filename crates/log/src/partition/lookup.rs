@@ -1,4 +1,4 @@
-//! ListOffsets, with the semantics of Kafka 3.8 and later.
+//! Looks up offsets for ListOffsets requests, with the behaviour of Kafka 3.8 and later.
 
 use std::sync::Arc;
 
@@ -78,9 +78,10 @@ fn greatest(segments: &[Arc<Segment>]) -> Result<Option<FoundOffset>, LogError> 
     Ok(record.map(|record| found(record, &header)))
 }
 
-/// Returns the first record with a timestamp at or after `target`, searching only the first segment
-/// that has one. Kafka never continues in a later segment, even if the only match is below the log
-/// start.
+/// Returns the first record with a timestamp at or after `target`.
+///
+/// As in Kafka, only the first segment that has such a timestamp is searched. The search does not
+/// continue in a later segment, even if the only match is below the log start offset.
 fn first_at(
     segments: &[Arc<Segment>],
     target: i64,

@@ -1,8 +1,10 @@
-//! A partition: appending, syncing, reading, rolling and truncating. Uses `disk`, `topic`,
-//! `segment` and `producer`, and holds its own `recovery` and `archive`.
+//! A partition: appending, syncing, reading, rolling and truncating.
 //!
-//! Locks are always taken in this order: cleaning, writer, sync, segments, epochs, positions,
-//! unstable, fault.
+//! This module uses `disk`, `topic`, `segment` and `producer`. Its submodules include `recovery`
+//! and `archive`.
+//!
+//! Locks are always taken in this order: `cleaning`, `writer`, `sync`, `segments`, `epochs`,
+//! `positions`, `unstable`, `fault`.
 
 pub(crate) mod append;
 pub(crate) mod archive;
@@ -46,7 +48,8 @@ use recovery::recovery_point::Written;
 use recovery::{Recovered, ShutdownKind, recover};
 use reopen::Reopening;
 
-/// One partition of a topic. All methods are thread-safe. Those that block on disk I/O say so.
+/// One partition of a topic. All methods are thread-safe. A method's documentation states whether
+/// it blocks on disk I/O.
 #[derive(Debug)]
 pub struct Partition {
     pub(crate) place: PartitionDir,
@@ -73,9 +76,11 @@ pub struct Partition {
     pub(crate) cleaning: Mutex<()>,
     /// The offset up to which the partition is compacted, or -1 if unknown.
     pub(crate) cleaned_to: AtomicI64,
-    /// Backoff after a failed compaction pass, whose cause is unlikely to clear soon.
+    /// Delay before a failed compaction pass is retried: one minute at first, growing to one hour.
+    /// Such failures rarely clear quickly.
     pub(crate) uncleanable: Mutex<Retry<60_000, 3_600_000>>,
-    /// The time at which housekeeping last found all records synced.
+    /// The last time at which the periodic flush check found no unsynced records, in milliseconds
+    /// since 1970.
     pub(crate) unsynced_since_ms: AtomicI64,
     watermarks: watch::Sender<Watermarks>,
     pub(crate) queue: Arc<FlushQueue>,
@@ -91,7 +96,8 @@ pub(crate) struct Writer {
     /// Time of the active segment's first append, in milliseconds. `None` while the segment is
     /// empty.
     pub(crate) active_since_ms: Option<i64>,
-    /// The last recovery point written, or `None` if none was written since recovery.
+    /// The synced offset last written to the recovery point file, and the time of that write.
+    /// `None` if the file has not been written since recovery.
     pub(crate) recovery_point: Option<Written>,
 }
 
@@ -167,7 +173,8 @@ impl Partition {
         recover(&self.place, self.config().index_interval_bytes, ended, now_ms)
     }
 
-    /// Installs the recovered state. All recovered records are synced and therefore visible.
+    /// Makes the state that recovery produced the partition's current state. All recovered records
+    /// are synced, so they are visible immediately.
     fn install(
         &self,
         writer: &mut Writer,
@@ -193,13 +200,14 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns the error that stopped the partition, if it is poisoned or offline.
+    /// Returns the error that stopped the partition, if an fsync failed or the partition could not
+    /// be opened.
     pub fn fault(&self) -> Option<LogError> {
         self.fault.lock().clone()
     }
 
-    /// Subscribes to the watermarks. The receiver is notified of every change except a move of the
-    /// log end alone.
+    /// Returns a receiver that is notified when the partition's watermarks change. It is not
+    /// notified if only the log end offset changes.
     pub fn watermarks(&self) -> watch::Receiver<Watermarks> {
         self.watermarks.subscribe()
     }
@@ -256,7 +264,8 @@ impl Partition {
         self.check_usable().map(|()| false)
     }
 
-    /// Compares a client's leader epoch with the current one. -1 skips the check.
+    /// Checks that the leader epoch that a client sent is the partition's current one. A value of
+    /// -1 skips the check.
     ///
     /// # Errors
     /// [`LogError::FencedLeaderEpoch`] or [`LogError::UnknownLeaderEpoch`].
@@ -270,8 +279,10 @@ impl Partition {
         }
     }
 
-    /// Returns the greatest epoch at or below `epoch` and its exclusive end offset, for
-    /// OffsetForLeaderEpoch. Returns (-1, -1) if unknown.
+    /// Answers an OffsetForLeaderEpoch request.
+    ///
+    /// Returns the greatest leader epoch at or below `epoch`, and the offset after its last record.
+    /// Returns (-1, -1) if the epoch is unknown.
     pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let epochs = self.epochs.read();
         let log_end = self.positions().log_end.offset;
@@ -292,9 +303,10 @@ impl Partition {
         *self.positions.lock()
     }
 
-    /// Locks the partition's log end, watermarks and other positions so that they cannot move. Only
-    /// a backup holds this lock for several partitions at once, and it takes no other lock
-    /// meanwhile.
+    /// Locks the partition's log end and watermarks so that they cannot change.
+    ///
+    /// Only a backup locks several partitions at once. It takes no other lock meanwhile, which
+    /// avoids deadlocks.
     pub(crate) fn hold_positions(&self) -> MutexGuard<'_, Positions> {
         self.positions.lock()
     }
@@ -353,8 +365,8 @@ impl Partition {
         }
     }
 
-    /// Checks that the partition can be read. A poisoned partition still serves its visible
-    /// records.
+    /// Checks that the partition can be read. After a failed fsync, the records that were already
+    /// visible remain readable.
     pub(crate) fn check_readable(&self) -> Result<(), LogError> {
         match self.check_usable() {
             Err(LogError::Poisoned { .. }) => Ok(()),
@@ -387,8 +399,8 @@ fn end_of(segments: &[Arc<Segment>]) -> LogPosition {
     })
 }
 
-/// Estimates the time of a recovered active segment's first append from its first batch's
-/// timestamp.
+/// Estimates when the first record was appended to the active segment, from the timestamp of its
+/// first batch. Used after recovery.
 fn first_time(active: Option<&Arc<Segment>>, now_ms: i64) -> Result<Option<i64>, LogError> {
     match active.filter(|segment| segment.segment_end().size > 0) {
         None => Ok(None),

@@ -3,17 +3,21 @@
 /// The offset that ListOffsets requests: a timestamp, or one of Kafka's special values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
-    /// -1: the end offset for the reader's isolation level.
+    /// The offset after the last record that is visible at the reader's isolation level. Sent as
+    /// timestamp -1.
     Latest,
-    /// -2: the log start.
+    /// The log start offset. Sent as timestamp -2.
     Earliest,
-    /// -3 (KIP-734): the first record with the greatest timestamp.
+    /// The first record with the greatest timestamp (KIP-734). Sent as timestamp -3.
     MaxTimestamp,
-    /// -4: the first offset on the local disk. Without tiered storage, this is the log start.
+    /// The first offset on the local disk, which is the log start offset because there is no tiered
+    /// storage. Sent as timestamp -4.
     EarliestLocal,
-    /// -5: the last offset in remote storage. Without tiered storage, there is no result.
+    /// The last offset in remote storage. There is no tiered storage, so nothing is found. Sent as
+    /// timestamp -5.
     LatestTiered,
-    /// -6: the first offset not yet uploaded. Without tiered storage, there is no result.
+    /// The first offset not yet uploaded to remote storage. There is no tiered storage, so nothing
+    /// is found. Sent as timestamp -6.
     EarliestPendingUpload,
     /// The first record at or after a time, in milliseconds.
     Timestamp(i64),
@@ -49,16 +53,17 @@ impl OffsetSpec {
 /// A reader's transaction isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Isolation {
-    /// Up to the high watermark.
+    /// Reads all records up to the high watermark, including those of open transactions.
     ReadUncommitted,
-    /// Up to the last stable offset.
+    /// Reads only up to the last stable offset, where the oldest open transaction begins.
     ReadCommitted,
 }
 
-/// A ListOffsets result. A missing result (`None`) is sent with offset, timestamp and epoch -1.
+/// The offset that a ListOffsets request found, with its timestamp and leader epoch. If nothing is
+/// found, the response has -1 in all three fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FoundOffset {
-    /// The offset.
+    /// The offset that was found.
     pub offset: i64,
     /// The record's timestamp in milliseconds, or -1 for the earliest and latest offsets.
     pub timestamp: i64,

@@ -13,8 +13,10 @@ pub(crate) struct Positions {
     pub(crate) synced: LogPosition,
     /// The high watermark. It moves back only on truncation.
     pub(crate) shown: LogPosition,
-    /// The last stable offset: the start of the first transaction that is open or whose marker is
-    /// not yet visible, or else the high watermark.
+    /// The last stable offset, which limits `read_committed` readers.
+    ///
+    /// It is the start of the oldest transaction that is open or whose end marker is not yet
+    /// visible. Without such a transaction, it equals the high watermark.
     pub(crate) stable: LogPosition,
     pub(crate) leader_epoch: i32,
     pub(crate) state: PartitionState,
@@ -44,9 +46,11 @@ impl Positions {
         }
     }
 
-    /// Updates the last stable offset. `unstable` is the start of the first transaction that is
-    /// open or whose marker is not yet visible. That start is used, raised to the log start if
-    /// necessary; without one below the high watermark, the high watermark is used.
+    /// Updates the last stable offset, keeping it between the log start offset and the high
+    /// watermark.
+    ///
+    /// `unstable` is the start of the oldest transaction that is open or whose end marker is not
+    /// yet visible. If it is `None`, the high watermark is used.
     pub(crate) fn hold(&mut self, unstable: Option<LogPosition>) {
         self.stable = match unstable {
             Some(first) if first.offset < self.shown.offset => {
@@ -56,15 +60,15 @@ impl Positions {
         };
     }
 
-    /// Records a completed sync that started at the positions `then`. A sync that completes after
-    /// the partition was poisoned is ignored.
+    /// Advances the synced position after a successful fsync. `then` contains the positions from
+    /// when the fsync began. Does nothing unless the partition is online.
     pub(super) fn synced_since(&mut self, then: &Self) {
         if self.state == PartitionState::Online && self.synced.offset < then.log_end.offset {
             self.synced = then.log_end;
         }
     }
 
-    /// Moves all positions after `to` back to `to`. The synced position never advances here.
+    /// Applies a truncation: every position that is after `to` moves back to `to`.
     pub(crate) fn cut(&mut self, to: LogPosition) {
         for mark in [&mut self.log_end, &mut self.synced, &mut self.shown] {
             if mark.offset > to.offset {

@@ -22,9 +22,11 @@ struct ReadLimit {
 }
 
 impl Partition {
-    /// Reads up to `max_bytes` of whole batches from one segment. The first batch contains
-    /// `offset`, and may start before it. With `min_one`, that batch is returned even if it exceeds
-    /// the limit. The result is empty at the end of the visible range. Blocks on disk I/O.
+    /// Reads up to `max_bytes` of whole record batches from one segment, starting with the batch
+    /// that contains `offset`.
+    ///
+    /// If `min_one` is true, the first batch is returned even if it exceeds `max_bytes`. The result
+    /// is empty if no record is visible at or after `offset`. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`LogError::OffsetOutOfRange`] below the log start or above the log end.
@@ -39,8 +41,8 @@ impl Partition {
         slice.map_or(Ok(Bytes::new()), |slice| slice.read())
     }
 
-    /// Like [`Partition::read`], but only locates the batches. Returns `None` if there are none.
-    /// Blocks on disk I/O for the index lookup.
+    /// Finds the file range of the batches that [`Partition::read`] would return, without reading
+    /// them. Returns `None` if there are none. Blocks on disk I/O for the index lookup.
     ///
     /// # Errors
     /// See [`Partition::read`].
@@ -60,8 +62,10 @@ impl Partition {
         )
     }
 
-    /// Like [`Partition::slice`] up to the last stable offset. Also returns the aborted
-    /// transactions that overlap the slice from `offset` on. Blocks on disk I/O.
+    /// Finds the file range of the batches from `offset` up to the last stable offset, for a
+    /// `read_committed` reader.
+    ///
+    /// Also returns the aborted transactions that overlap that range. Blocks on disk I/O.
     ///
     /// # Errors
     /// See [`Partition::read`].
@@ -84,7 +88,8 @@ impl Partition {
         slice.map(with_aborted).transpose()
     }
 
-    /// Like [`Partition::slice_committed`], but also reads the batches.
+    /// Reads batches from `offset` up to the last stable offset, for a `read_committed` reader.
+    /// Also returns the aborted transactions that overlap those batches.
     ///
     /// # Errors
     /// See [`Partition::read`].
@@ -100,8 +105,8 @@ impl Partition {
         }
     }
 
-    /// Returns the aborted transactions with records or a marker in `from..to`, in marker order.
-    /// Blocks on disk I/O.
+    /// Returns the aborted transactions that overlap the offsets `from..to`, ordered by the offset
+    /// of their abort markers. Blocks on disk I/O.
     ///
     /// # Errors
     /// An I/O error.
@@ -140,8 +145,10 @@ fn holder(segments: &[Arc<Segment>], offset: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
 }
 
-/// Collects the aborted transactions that overlap `from..to`. Each is indexed in the segment of its
-/// marker, so the search starts at the segment of `from`.
+/// Collects the aborted transactions that overlap the offsets `from..to`.
+///
+/// A transaction is indexed in the segment that contains its abort marker, so segments before
+/// `from` need not be searched.
 fn aborted(segments: &[Arc<Segment>], from: i64, to: i64) -> Result<Vec<Aborted>, LogError> {
     let mut found = Vec::new();
     for segment in segments.get(holder(segments, from)..).unwrap_or_default() {
@@ -168,8 +175,10 @@ fn end(positions: &Positions, visible: Visible) -> LogPosition {
     }
 }
 
-/// Returns the size of the whole batches from `position` that fit into `room`, and the offset after
-/// them. `limit` is the position and offset at which the readable range ends.
+/// Determines how many whole batches, starting at byte `position`, fit into the size limit `room`.
+/// Returns their total size and the offset after them.
+///
+/// `limit` is the byte position and the offset at which the readable range ends.
 fn extent(
     segment: &Segment,
     first: &BatchHeader,

@@ -14,7 +14,7 @@ const MOST_NAMED: usize = 100;
 enum RecordViolation {
     Keyless,
     Time(i64),
-    /// The batch claims timestamp type `LogAppendTime`.
+    /// The client's batch has timestamp type `LogAppendTime`, which only the broker may set.
     Claimed,
 }
 
@@ -42,8 +42,10 @@ impl RecordRules {
         }
     }
 
-    /// Validates a timestamp as Kafka's `LogValidator` does. If the record's own timestamp is
-    /// absent or unused, the batch must not claim `LogAppendTime`.
+    /// Checks that a record's timestamp is in the allowed range, as Kafka's `LogValidator` does.
+    ///
+    /// The range is not checked if the record has no timestamp or the topic uses `LogAppendTime`.
+    /// In those cases, a batch that the client marked as `LogAppendTime` is rejected.
     fn time_fault(&self, timestamp: i64) -> Option<RecordViolation> {
         if self.stamps || timestamp == -1 {
             return self.claims.then_some(RecordViolation::Claimed);
@@ -59,7 +61,8 @@ impl RecordRules {
         }
     }
 
-    /// Builds the error. As in Kafka, the first invalid record determines its kind.
+    /// Builds the error for a batch with invalid records. As in Kafka, the first invalid record
+    /// determines the error type.
     fn refusal(&self, first: RecordViolation, records: Vec<i32>) -> LogError {
         match first {
             RecordViolation::Keyless => {
@@ -78,8 +81,8 @@ impl RecordRules {
     }
 }
 
-/// Rejects a batch that contains an invalid record. For most batches the summary in `valid`
-/// suffices, and no record is decoded.
+/// Rejects a batch that contains an invalid record. Most batches can be accepted from the summary
+/// in `valid`, without decoding their records.
 pub(super) fn check_records(
     batch: &Batch,
     valid: &Validated,

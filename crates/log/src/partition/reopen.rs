@@ -14,10 +14,11 @@ use crate::wall_clock::now_ms;
 
 const PROBE: &str = "probe.tmp";
 
-/// Size of the probe write in bytes, large enough to require a disk block.
+/// Size in bytes of the test write that checks whether a failed disk works again. It is large
+/// enough to require a disk block.
 const PROBE_BYTES: usize = 4096;
 
-/// Backoff for reopening a poisoned or offline partition.
+/// Backoff between attempts to reopen a failed partition: 100 ms at first, growing to 10 s.
 pub(crate) type Reopening = Retry<100, 10_000>;
 
 impl Partition {
@@ -43,8 +44,10 @@ impl Partition {
         self.cut(&mut writer, to, now_ms()).map_err(|error| self.poison(&error))
     }
 
-    /// Returns the start of the batch that contains `offset`, including any compaction gap before
-    /// it. Returns `None` at the log end.
+    /// Returns the position at which to truncate to remove `offset`: the start of its batch, or of
+    /// any offset gap that compaction left before that batch.
+    ///
+    /// Returns `None` if `offset` is the log end.
     fn mark_at(&self, offset: i64) -> Result<Option<LogPosition>, LogError> {
         let segments = self.segments.read();
         let after = segments.partition_point(|segment| segment.base_offset <= offset);
@@ -68,7 +71,8 @@ impl Partition {
         }))
     }
 
-    /// Tries to reopen a poisoned or offline partition if its backoff has elapsed.
+    /// Tries to reopen a partition that failed to sync or to open, once its retry delay has
+    /// elapsed.
     pub(crate) fn revive(&self, now_ms: i64) {
         let due = self.writer.lock().retry.is_due(now_ms);
         match self.fault() {
@@ -94,8 +98,8 @@ impl Partition {
         }
     }
 
-    /// Removes everything after `to`, recovers the rest from disk, and starts a new segment and
-    /// leader epoch.
+    /// Truncates the partition at position `to` and recovers the remaining data from disk. Then
+    /// starts a new segment and a new leader epoch.
     fn cut(&self, writer: &mut Writer, to: LogPosition, now_ms: i64) -> Result<(), LogError> {
         // Block readers while the data is removed.
         let mut segments = self.segments.write();

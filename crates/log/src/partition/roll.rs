@@ -50,7 +50,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns a per-segment pseudo-random number that is stable across restarts.
+    /// Returns a hash of the partition name and `base_offset`, used to vary the time at which each
+    /// segment rolls. The value is the same after a restart.
     fn jitter(&self, base_offset: i64) -> u64 {
         let mut hasher = DefaultHasher::new();
         (self.place.name(), base_offset).hash(&mut hasher);
@@ -138,8 +139,8 @@ impl Fill {
         self.segment_end.size > 0 && (full || self.is_old(roll))
     }
 
-    /// Returns true if an index is full. As in Kafka, the time index reserves one entry for the
-    /// segment's end.
+    /// Returns true if the offset index or the time index is full. As in Kafka, the time index
+    /// keeps one entry free, to be written when the segment is closed.
     fn has_full_index(&self, roll: &Roll) -> bool {
         let (offsets, times) = self.entries;
         offsets >= roll.index_bytes / offset_index::ENTRY as u64

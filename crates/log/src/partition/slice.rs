@@ -1,4 +1,4 @@
-//! A reference to unread batches in a segment file.
+//! A byte range of record batches in a segment file, which can be read or sent to a socket later.
 
 use std::io;
 use std::os::fd::BorrowedFd;

@@ -17,13 +17,16 @@ impl Partition {
         self.unstable.lock().oldest_open()
     }
 
-    /// Returns true if the producer has an open transaction in this partition. If not, a
-    /// transactional batch starts one, which the coordinator must verify first (KIP-890).
+    /// Returns true if the producer has an open transaction in this partition.
+    ///
+    /// If it has none, its next transactional batch must first be verified with the transaction
+    /// coordinator (KIP-890).
     pub fn is_in_transaction(&self, producer_id: i64) -> bool {
         self.writer.lock().producers.is_open(producer_id)
     }
 
-    /// Rejects a producer epoch that a newer batch or marker in this partition has fenced.
+    /// Fails if this partition has already seen a newer epoch of the producer, in a batch or a
+    /// transaction marker.
     ///
     /// # Errors
     /// [`LogError::InvalidProducerEpoch`].
@@ -31,9 +34,11 @@ impl Partition {
         self.writer.lock().producers.check_epoch(producer_id, epoch)
     }
 
-    /// Starts the verification of a transactional batch (KIP-890). Returns the origin with which to
-    /// append the batch once the coordinator confirms its transaction. Until then, the producer's
-    /// batches with higher sequence numbers are rejected.
+    /// Records that a transactional batch is waiting for the coordinator to confirm its transaction
+    /// (KIP-890).
+    ///
+    /// Returns the [`Origin`] to use when appending the batch after the confirmation. Until then,
+    /// the producer's batches with higher sequence numbers are rejected.
     ///
     /// # Errors
     /// [`LogError::InvalidProducerEpoch`] if a newer epoch of the producer is known.

@@ -8,8 +8,8 @@ use crate::disk::file_name::{self, FileKind};
 use crate::disk::fs::OpenMode;
 use crate::segment::end::LogPosition;
 
-/// Name prefix of a truncation marker. The marker is an empty file with all data in its name, so it
-/// cannot be torn.
+/// Name prefix of the marker file that records a pending truncation. The file is empty and its name
+/// carries the position, so it cannot be partially written.
 const TRUNCATION_MARKER: &str = "cut-at";
 
 pub(crate) const KINDS: [FileKind; 6] = [
@@ -47,9 +47,11 @@ impl PartitionDir {
         site!("cut.data", file.set_len(at.position)).map_err(LogError::io("truncate", &path))
     }
 
-    /// Records that the data after `at` must be truncated. After a failed fsync, the page cache
-    /// still serves that data, even to a new process, and another fsync would succeed without
-    /// writing it. The marker needs no sync, because a power loss also clears the page cache.
+    /// Creates a marker file which records that the data after position `at` must be truncated.
+    ///
+    /// After a failed fsync, the page cache still serves the unwritten data, even to a new process.
+    /// Another fsync would succeed without writing it. The marker needs no sync, because a power
+    /// loss also clears the page cache.
     pub(super) fn note_cut(&self, at: LogPosition, epoch: i32) -> Result<(), LogError> {
         let path = self.dir.join(name(at, epoch));
         self.fs.open(&path, OpenMode::Create).map_err(LogError::io("create", &path))?;

@@ -15,17 +15,19 @@ pub enum PartitionState {
     Gone,
 }
 
-/// The offsets of a partition. All except `log_start` are exclusive ends.
+/// A partition's start offset, end offsets and state. Each end offset is the offset after the last
+/// record in its range.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Watermarks {
     /// The first retained offset.
     pub log_start: i64,
-    /// The offset after the last visible record: the synced end with `flush=durable`, otherwise the
-    /// log end (rule L1).
+    /// The offset after the last visible record. With `flush=durable`, records become visible when
+    /// they are synced; otherwise when they are written (rule L1).
     pub high_watermark: i64,
-    /// The end offset for `read_committed` readers. It is the first offset of the oldest
-    /// transaction that is open or whose marker is not yet visible, or otherwise the high
-    /// watermark.
+    /// The offset up to which `read_committed` readers may read.
+    ///
+    /// It is the first offset of the oldest transaction that is open or whose end marker is not yet
+    /// visible. Without such a transaction, it equals the high watermark.
     pub last_stable_offset: i64,
     /// The next offset to be assigned. Subscribers are not notified if only this field changes.
     pub log_end: i64,

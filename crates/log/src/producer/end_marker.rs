@@ -6,10 +6,11 @@
 use bytes::{BufMut, Bytes};
 use highwater_protocol::records::{Batch, BatchBuilder, BatchError, Compression, Marker};
 
-/// The only version of the key and value.
+/// Format version of a transaction marker's key and value. No other version is defined.
 const VERSION: i16 = 0;
 
-/// Bytes of the value: version and coordinator epoch. A later version may have more.
+/// Size in bytes of a transaction marker's value, which contains the format version and the
+/// coordinator epoch. Later format versions may be longer.
 const VALUE: usize = 6;
 
 /// Decompression limit for the marker's record, in bytes. It far exceeds the record's real size.
@@ -34,7 +35,8 @@ pub struct EndMarker {
     pub producer_epoch: i16,
     /// The transaction's outcome.
     pub kind: MarkerKind,
-    /// The transaction coordinator's epoch. An epoch below the last one seen is rejected.
+    /// The epoch of the transaction coordinator that wrote the marker. The partition rejects the
+    /// marker if it has seen a higher coordinator epoch.
     pub coordinator_epoch: i32,
 }
 
@@ -59,7 +61,8 @@ impl EndMarker {
         batch.build()
     }
 
-    /// Parses a control batch. Returns `None` if it has another type or compaction has emptied it.
+    /// Parses a control batch as a commit or abort marker. Returns `None` for other control
+    /// batches, and if compaction has removed the marker's record.
     pub(crate) fn parse(batch: &Batch) -> Option<Self> {
         let mut records = batch.records(OPENED_MAX).ok()?;
         let record = records.next()?.ok()?;

@@ -1,7 +1,7 @@
 //! Producer sequence numbers, which have 31 bits and wrap around.
 
-/// Sentinel for a batch without a sequence number. Only a coordinator writes such batches for a
-/// producer.
+/// Sequence number of a batch that has none. Only the broker's own coordinators write batches with
+/// a producer id but no sequence number.
 const NO_SEQUENCE: i32 = -1;
 
 /// Returns the next sequence number, wrapping to 0.

@@ -14,10 +14,11 @@ use crate::LogError;
 pub enum Origin {
     /// A client. Batches with a producer id must have sequence numbers.
     Client,
-    /// A client whose transaction the coordinator verified when the log ended at `at`. The batch is
-    /// rejected if the transaction has ended since (KIP-890).
+    /// A client whose transaction the coordinator has confirmed (KIP-890). The batch is rejected if
+    /// a marker at or after offset `at` has ended that transaction.
     Verified {
-        /// The log end, taken before the transaction coordinator was asked.
+        /// The log end offset just before the transaction coordinator was asked to confirm the
+        /// transaction.
         at: i64,
     },
     /// An internal coordinator, whose transactional batches have no sequence numbers.
@@ -61,8 +62,8 @@ impl Sequenced {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DuplicateCheck {
     New,
-    /// The batch is already in the log at these offsets. If they are unknown, `base_offset` is -1
-    /// and `last_offset` is an upper bound.
+    /// The batch is a duplicate of one that is stored at these offsets. If the original offsets are
+    /// no longer known, `base_offset` is -1 and `last_offset` is an upper bound.
     Duplicate {
         base_offset: i64,
         last_offset: i64,
@@ -91,11 +92,11 @@ pub(crate) struct ProducerSnapshotEntry {
 pub(crate) struct Producer {
     pub(crate) epoch: i16,
     batches: VecDeque<Sequenced>,
-    /// True if the oldest remembered batch came from a snapshot. The producer's earlier batches are
-    /// then also in the log.
+    /// True if the producer's oldest tracked batch was loaded from a snapshot. Batches with lower
+    /// sequence numbers are then known to be in the log, although they are not tracked.
     restored: bool,
-    /// Time of the last append by the server's clock, because a producer's timestamps may be years
-    /// old.
+    /// Time of the producer's last append, by the server's clock. Record timestamps are not used,
+    /// because they may be years old.
     pub(crate) seen_ms: i64,
     /// Timestamp of the newest batch or marker. After recovery from a snapshot, the time stored in
     /// the snapshot.
@@ -104,7 +105,8 @@ pub(crate) struct Producer {
     pub(crate) coordinator_epoch: i32,
     /// First offset of the open transaction.
     pub(crate) open: Option<i64>,
-    /// Offset of the newest marker. `None` until this process has seen one.
+    /// Offset of the producer's newest commit or abort marker. `None` if this process has not seen
+    /// one.
     marker: Option<i64>,
 }
 
@@ -198,8 +200,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Checks a batch's sequence number. Returns `None` if it is the expected one, or the detection
-    /// result if the batch is a duplicate. A gap is an error.
+    /// Checks a batch's sequence number. Returns `None` for the next expected number, and `Some`
+    /// for a duplicate batch. Fails if sequence numbers were skipped.
     fn check_sequence(&self, batch: &Sequenced) -> Result<Option<DuplicateCheck>, LogError> {
         let expected = match self.batches.back() {
             Some(newest) if batch.epoch == self.epoch => after(newest.last),
@@ -214,8 +216,10 @@ impl Producer {
         self.duplicate_of(batch).map(Some).ok_or(gap)
     }
 
-    /// Validates a marker's epochs. A marker of the current epoch is accepted even without an open
-    /// transaction, because the coordinator may retry a write.
+    /// Validates the producer epoch and coordinator epoch of a commit or abort marker.
+    ///
+    /// A marker with the current epochs is accepted even if no transaction is open, because the
+    /// coordinator may write it twice.
     pub(crate) fn check_marker(&self, marker: &EndMarker) -> Result<(), LogError> {
         self.check_epoch(marker.producer_id, marker.producer_epoch)?;
         if marker.coordinator_epoch < self.coordinator_epoch {
@@ -245,7 +249,7 @@ impl Producer {
         begins
     }
 
-    /// Records an appended marker.
+    /// Updates the producer's state after a commit or abort marker was appended.
     pub(crate) fn end(&mut self, marker: &EndMarker, offset: i64, timestamp: i64, now_ms: i64) {
         self.move_to(marker.producer_epoch);
         self.coordinator_epoch = marker.coordinator_epoch;
@@ -275,7 +279,8 @@ impl Producer {
         known.or_else(|| self.duplicate_before(batch))
     }
 
-    /// Detects a duplicate of a batch that precedes the snapshot. Its offsets are unknown.
+    /// Detects a resent batch that is older than the batch loaded from the producer snapshot. The
+    /// original offsets of such a duplicate are unknown.
     fn duplicate_before(&self, batch: &Sequenced) -> Option<DuplicateCheck> {
         let oldest = self.batches.front().filter(|_| self.restored)?;
         let before = batch.epoch == oldest.epoch && batch.last < oldest.first;

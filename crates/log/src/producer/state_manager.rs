@@ -34,7 +34,7 @@ pub struct ProducerState {
     pub transaction_start: Option<i64>,
 }
 
-/// A transaction that a marker ends.
+/// A transaction that is ended by a commit or abort marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct EndedTransaction {
     pub(crate) kind: MarkerKind,
@@ -42,7 +42,7 @@ pub(crate) struct EndedTransaction {
     pub(crate) entry: Entry,
 }
 
-/// The producers of one partition.
+/// The state of all idempotent and transactional producers that write to one partition.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ProducerStateManager {
     by_id: HashMap<i64, Producer>,
@@ -52,8 +52,11 @@ pub(crate) struct ProducerStateManager {
 }
 
 impl ProducerStateManager {
-    /// Validates a batch and detects duplicates. An unknown producer may have expired, so it may
-    /// start at any sequence number, but not above a batch that is pending verification.
+    /// Validates a batch's producer epoch and sequence number, and detects duplicates.
+    ///
+    /// An unknown producer may start at any sequence number, because its state may have expired.
+    /// However, a batch may not overtake an earlier one that is waiting for transaction
+    /// verification.
     pub(crate) fn check(
         &self,
         batch: &Sequenced,
@@ -68,8 +71,8 @@ impl ProducerStateManager {
         Ok(verdict)
     }
 
-    /// Records a transactional batch as pending verification, unless its transaction is already
-    /// open in this partition.
+    /// Records that a transactional batch is waiting for the coordinator to confirm its
+    /// transaction. Does nothing if that transaction is already open in this partition.
     pub(crate) fn begin_verification(
         &mut self,
         batch: &Sequenced,
@@ -122,7 +125,7 @@ impl ProducerStateManager {
         Some(EndedTransaction { kind: marker.kind, entry })
     }
 
-    /// Records an appended marker.
+    /// Updates the producer and transaction state after a commit or abort marker was appended.
     pub(crate) fn end(&mut self, marker: &EndMarker, offset: i64, timestamp: i64, now_ms: i64) {
         self.verifications.forget(marker.producer_id);
         let producer = self.entry(marker.producer_id, marker.producer_epoch, now_ms);

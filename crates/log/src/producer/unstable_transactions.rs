@@ -47,8 +47,8 @@ impl UnstableTransactions {
         }
     }
 
-    /// Drops the leading transactions whose marker is below the high watermark `shown`. Returns the
-    /// start of the first remaining one.
+    /// Stops tracking the oldest transactions whose end marker is below the high watermark `shown`.
+    /// Returns the start position of the oldest transaction that remains.
     pub(crate) fn settle(&mut self, shown: i64) -> Option<LogPosition> {
         while let Some(first) = self.0.first_entry() {
             if first.get().ended_at.is_none_or(|marker| marker >= shown) {

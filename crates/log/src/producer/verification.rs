@@ -1,18 +1,19 @@
-//! Transactional batches that are pending verification and not yet in the log (KIP-890).
+//! Tracks transactional batches that are waiting for the coordinator to confirm their transaction
+//! (KIP-890).
 //!
-//! The producer retries a rejected batch. Until then, no batch with a higher sequence number may be
-//! appended, or every retry would fail as out of order.
+//! If such a batch is rejected, the producer retries it. Meanwhile no batch with a higher sequence
+//! number may be appended, because the retry would then fail as out of order.
 
 use std::collections::HashMap;
 
 use super::state::Sequenced;
 use crate::LogError;
 
-/// Maximum number of tracked producers, because a rejected batch may carry any id. A producer
-/// without an entry may start at any sequence number.
+/// Maximum number of producers with a batch that awaits verification. The limit is needed because
+/// clients can send arbitrary producer ids. An untracked producer may start at any sequence number.
 const MAX_PENDING_PRODUCERS: usize = 1_000;
 
-/// One producer's lowest pending sequence number.
+/// The lowest sequence number among one producer's batches that await transaction verification.
 #[derive(Clone, Copy, Debug)]
 struct Lowest {
     epoch: i16,
@@ -25,7 +26,8 @@ struct Lowest {
 pub(crate) struct PendingVerifications(HashMap<i64, Lowest>);
 
 impl PendingVerifications {
-    /// Records a pending batch. A newer epoch resets the entry, and an older epoch is ignored.
+    /// Records that a producer's batch awaits transaction verification. A newer producer epoch
+    /// replaces the producer's entry, and an older epoch is ignored.
     pub(crate) fn note(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) {
         if self.0.len() >= MAX_PENDING_PRODUCERS && !self.0.contains_key(&producer_id) {
             self.0.clear();
@@ -39,7 +41,8 @@ impl PendingVerifications {
         }
     }
 
-    /// Rejects a batch whose sequence number is above the lowest pending one.
+    /// Rejects a batch if the same producer has a batch with a lower sequence number that still
+    /// awaits transaction verification.
     pub(crate) fn check(&self, batch: &Sequenced) -> Result<(), LogError> {
         let Sequenced { producer_id, first: found, .. } = *batch;
         match self.0.get(&producer_id) {

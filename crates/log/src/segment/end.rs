@@ -21,15 +21,15 @@ impl LogPosition {
     }
 }
 
-/// The end of a segment.
+/// The state at the end of a segment: its size, next offset and maximum timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SegmentEnd {
-    /// Bytes of whole batches.
+    /// Total size of the segment's complete batches, in bytes.
     pub(crate) size: u64,
     /// The offset after the last record.
     pub(crate) next_offset: i64,
-    /// The maximum timestamp and its offset. They form one value so that readers never see a
-    /// mismatched pair (KAFKA-12981).
+    /// The segment's maximum timestamp and the offset at which it occurs. They are updated
+    /// together, so that readers never see a mismatched pair (KAFKA-12981).
     pub(crate) greatest: MaxTimestampEntry,
     /// Byte position of the last batch that has an index entry.
     pub(crate) indexed_to: u64,
@@ -58,7 +58,8 @@ impl SegmentEnd {
         }
     }
 
-    /// Advances the end past the next batch. Returns the index entries to write, if any are due.
+    /// Updates the segment's size, next offset and maximum timestamp for an appended batch. Returns
+    /// index entries for the batch if more than `interval` bytes precede it since the last entry.
     pub(crate) fn take(&mut self, header: &BatchHeader, interval: u64) -> Option<IndexPoint> {
         let (position, last_offset) = (self.size, header.last_offset());
         // On a tie, keep the first batch that reached the timestamp.

@@ -13,8 +13,8 @@ use crate::disk::fs::{File, FileSystem, OpenMode};
 /// Preallocation step of an index, in bytes.
 const AHEAD: u64 = 4096;
 
-/// Number of entries at which a lookup switches to searching in memory. Reading a page costs as
-/// little as reading one entry.
+/// A binary search reads all remaining index entries into memory once at most this many are left.
+/// Reading a whole page costs no more than reading one entry.
 const NEAR: u64 = 256;
 
 /// A file of entries of `N` bytes. One thread appends, any may read.
@@ -70,7 +70,8 @@ impl<const N: usize> IndexFile<N> {
         self.count().checked_sub(1).map(|number| self.get(number)).transpose()
     }
 
-    /// Returns the last entry that satisfies `before`. Such entries must precede all others.
+    /// Returns the last index entry for which the predicate `before` is true. Uses binary search,
+    /// so all matching entries must precede all other entries.
     pub(crate) fn floor(
         &self,
         before: impl Fn(&[u8; N]) -> bool,
@@ -78,7 +79,8 @@ impl<const N: usize> IndexFile<N> {
         self.partition_point(before)?.checked_sub(1).map(|number| self.get(number)).transpose()
     }
 
-    /// Returns the number of entries that satisfy `before`. Such entries must precede all others.
+    /// Returns the number of index entries for which the predicate `before` is true. Uses binary
+    /// search, so all matching entries must precede all other entries.
     pub(crate) fn partition_point(
         &self,
         before: impl Fn(&[u8; N]) -> bool,

@@ -26,11 +26,12 @@ use scan::{Depth, Scan};
 use time_index::{MaxTimestampEntry, TimeIndex};
 use transaction_index::{Entry, TransactionIndex};
 
-/// Minimum preallocation step, in bytes. The step grows with the segment, up to `MOST_AHEAD`.
+/// Minimum number of bytes to preallocate for a segment file at a time. Larger segments preallocate
+/// more, up to `MOST_AHEAD`.
 const LEAST_AHEAD: u64 = 64 * 1024;
 const MOST_AHEAD: u64 = 16 * 1024 * 1024;
 
-/// A batch ready to be written.
+/// A record batch that has its offsets assigned and is ready to be written to a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Stamped {
     pub(crate) header: BatchHeader,
@@ -197,8 +198,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Like [`Segment::append`], but for an abort marker, which also gets a transaction index
-    /// entry.
+    /// Appends a transaction's abort marker to the segment, and adds the transaction to the
+    /// segment's index of aborted transactions.
     pub(crate) fn append_aborting(
         &self,
         batches: &[Stamped],

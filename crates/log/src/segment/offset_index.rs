@@ -7,7 +7,7 @@ use super::index_file::IndexFile;
 use crate::LogError;
 use crate::disk::fs::FileSystem;
 
-/// Bytes of an entry.
+/// Size of an offset index entry, in bytes.
 pub(crate) const ENTRY: usize = 8;
 
 /// Kafka's offset index. An entry is a batch's last offset, relative to the segment's base offset,

@@ -14,7 +14,8 @@ const WINDOW: u64 = 256 * 1024;
 /// Position of the first byte that a batch's CRC covers, just after the CRC field.
 const CRC_FROM: u64 = 21;
 
-/// Read budget of a search for a valid batch, as a multiple of the searched range.
+/// Limits the search for a valid batch after a corrupt one: it may read at most this multiple of
+/// the searched range's size.
 const SEARCH_BUDGET_FACTOR: u64 = 8;
 
 /// The result of one scan step.
@@ -84,9 +85,11 @@ impl<'a> Scan<'a> {
         Ok(Step::Batch { header, position })
     }
 
-    /// Returns true if a valid batch with a base offset above `offset` starts anywhere at or after
-    /// `from`. Also returns true if the read budget runs out, because crafted bytes can resemble
-    /// many large batches.
+    /// Searches from byte position `from` for a valid batch whose base offset is above `offset`.
+    /// Returns true if one is found.
+    ///
+    /// Also returns true if the search reaches its read limit. The limit exists because crafted
+    /// data can resemble many large batches.
     pub(crate) fn holds_batch(&mut self, from: u64, offset: i64) -> Result<bool, LogError> {
         let mut patience = (self.end.saturating_sub(from)).max(WINDOW) * SEARCH_BUDGET_FACTOR;
         for position in from..(self.end + 1).saturating_sub(HEADER_SIZE as u64) {

@@ -1,4 +1,4 @@
-//! The time index (`.timeindex`): the greatest timestamp up to an offset.
+//! The time index (`.timeindex`), which maps timestamps to offsets in a segment.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use super::index_file::IndexFile;
 use crate::LogError;
 use crate::disk::fs::FileSystem;
 
-/// Bytes of an entry.
+/// Size of a time index entry, in bytes.
 pub(crate) const ENTRY: usize = 12;
 
 /// The maximum timestamp of a segment so far, and its location.
@@ -14,8 +14,8 @@ pub(crate) const ENTRY: usize = 12;
 pub(crate) struct MaxTimestampEntry {
     /// The timestamp in milliseconds, or -1 if no record has one.
     pub(crate) timestamp: i64,
-    /// Last offset of the first batch with this timestamp, which Kafka calls the shallow offset.
-    /// The exact record is looked up on demand (since Kafka 3.8, KAFKA-16310).
+    /// Last offset of the first batch that contains this timestamp. The exact record within the
+    /// batch is looked up only when needed, as in Kafka 3.8 and later (KAFKA-16310).
     pub(crate) last_offset: i64,
     /// Byte position of the batch. `None` if the value came from the index and has not been looked
     /// up yet.

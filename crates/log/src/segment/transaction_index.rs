@@ -1,9 +1,9 @@
-//! The transaction index (`.txnindex`) in Kafka's format. It lists the transactions aborted by this
-//! segment's markers, in marker order.
+//! The transaction index (`.txnindex`) in Kafka's format. It lists the transactions whose abort
+//! markers are in this segment, in the order of those markers.
 //!
-//! A closed segment always has the file, even if it is empty. A missing file was therefore lost,
-//! and is rebuilt from the data. The active segment gets the file with its first aborted
-//! transaction.
+//! A closed segment always has the file, even if it is empty. If the file is missing, it was lost
+//! and is rebuilt from the segment's data. For the active segment, the file is created at the first
+//! abort.
 
 use std::path::{Path, PathBuf};
 
@@ -32,11 +32,12 @@ pub struct Aborted {
     pub last_offset: i64,
 }
 
-/// An entry of the index.
+/// An entry of the transaction index, which describes one aborted transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) aborted: Aborted,
-    /// The last stable offset after the marker. No later marker aborts records below it.
+    /// The partition's last stable offset just after this abort. No transaction that is aborted
+    /// later has records below this offset.
     pub(crate) last_stable_offset: i64,
 }
 
@@ -66,8 +67,8 @@ impl Entry {
         Some(Self { aborted, last_stable_offset: fields.get_i64() })
     }
 
-    /// Returns true if the entry is plausible for a segment with offsets `from..end`. A zeroed
-    /// entry never is.
+    /// Returns true if this entry's offsets are consistent and its abort marker lies in the offset
+    /// range `from..end`. Returns false for an entry of all zero bytes.
     fn fits(&self, from: i64, end: i64) -> bool {
         let Aborted { producer_id, first_offset, last_offset } = self.aborted;
         producer_id >= 0
@@ -81,7 +82,7 @@ impl Entry {
 #[derive(Debug)]
 pub(crate) struct TransactionIndex {
     path: PathBuf,
-    /// The index file, or `None` if it is missing or untrusted.
+    /// The open index file, or `None` if the file is missing or invalid.
     file: RwLock<Option<IndexFile<ENTRY>>>,
 }
 
@@ -177,8 +178,8 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Appends to `into` the aborted transactions with records or a marker in `from..to`. Returns
-    /// true if no later segment can have more.
+    /// Adds to `into` this segment's aborted transactions that overlap the offsets `from..to`.
+    /// Returns true if later segments need not be searched.
     pub(crate) fn collect(
         &self,
         from: i64,

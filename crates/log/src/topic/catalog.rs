@@ -1,10 +1,12 @@
 //! The topic catalog: `topics.json` in the data directory, and its change files.
 //!
-//! A small list is replaced as a whole (format 1). That would make creating many topics quadratic,
-//! so a change to a large list is written to a file of its own, `topics.N.json`. The list then has
-//! format 2 and names the first N that applies; a release that does not know change files rejects
-//! it. The changes are merged when there are as many as topics, and at a clean shutdown, which
-//! restores format 1.
+//! With few topics, each change rewrites `topics.json` (format 1). With many topics that would be
+//! slow, so each change is written to a numbered file, `topics.N.json`. `topics.json` then has
+//! format 2 and records the number of the first change file to apply. Older releases reject format
+//! 2.
+//!
+//! The change files are merged into `topics.json` when there are as many of them as topics. They
+//! are also merged at a clean shutdown, which restores format 1.
 //!
 //! A topic is marked unfinished while its folders are being created or removed, so that recovery
 //! knows what to clean up.
@@ -69,8 +71,8 @@ type Topics = BTreeMap<String, Stored>;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Content {
     format: u32,
-    /// The number N of the first change file (`topics.N.json`) to apply on top of these topics. Set
-    /// only in format 2.
+    /// The number N of the first change file (`topics.N.json`) to apply after loading
+    /// `topics.json`. Absent if `topics.json` contains the whole catalog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_change: Option<u64>,
     pub(crate) topics: Topics,
@@ -92,16 +94,19 @@ impl Change {
     }
 }
 
-/// The topic catalog. A change that fails before its file is renamed into place has no effect. One
-/// that fails later takes effect, but a power loss may undo it.
+/// The persistent list of topics and their settings.
+///
+/// Each change writes a file and renames it into place. If the change fails before the rename, it
+/// has no effect. If it fails after the rename, it takes effect, but a power loss may undo it.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     topics: Topics,
-    /// The numbers of the change files that exist, including obsolete ones.
+    /// The number N of each catalog change file (`topics.N.json`) on disk, including obsolete
+    /// files.
     files: BTreeSet<u64>,
-    /// The number of the next change file.
+    /// The number N for the next catalog change file (`topics.N.json`).
     next: u64,
     /// The number of the first change file to apply, as recorded in `topics.json`.
     first_change: Option<u64>,

@@ -14,20 +14,21 @@ pub type Overrides = BTreeMap<String, String>;
 /// The flush policy, which determines when an append becomes durable and visible (rule L1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flush {
-    /// Visible and acknowledged once fsynced.
+    /// Records become visible and are acknowledged only after they are fsynced.
     Durable,
-    /// Visible immediately, and fsynced every second.
+    /// Records are visible immediately, and are fsynced periodically (every second by default).
     Interval,
-    /// Visible immediately, and written back by the operating system, as in Kafka.
+    /// Records are visible immediately. The operating system decides when to write them to disk, as
+    /// in Kafka.
     Os,
 }
 
 /// A topic's cleanup policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cleanup {
-    /// Retention by time and size.
+    /// True if old segments are deleted when they exceed the retention time or size.
     pub delete: bool,
-    /// Compaction by key. Records without a key are rejected.
+    /// True if the topic is compacted by key. Records without a key are then rejected.
     pub compact: bool,
 }
 
@@ -43,44 +44,51 @@ pub struct StoredAs {
 /// The limits at which the active segment rolls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Roll {
-    /// `segment.bytes`.
+    /// Maximum size of a segment, in bytes (`segment.bytes`).
     pub bytes: u64,
-    /// `segment.ms`, or `max.compaction.lag.ms` where that is less and the topic is compacted.
+    /// Maximum age of the active segment, in milliseconds (`segment.ms`). For a compacted topic, it
+    /// is capped at `max.compaction.lag.ms`.
     pub ms: i64,
-    /// `segment.jitter.ms`.
+    /// Maximum random variation of the age at which a segment rolls, in milliseconds
+    /// (`segment.jitter.ms`).
     pub jitter_ms: i64,
-    /// `segment.index.bytes`.
+    /// Maximum size of a segment's index file, in bytes (`segment.index.bytes`).
     pub index_bytes: u64,
 }
 
 /// A topic's compaction settings.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Compaction {
-    /// `min.cleanable.dirty.ratio`.
+    /// Fraction of uncompacted bytes above which a partition is compacted
+    /// (`min.cleanable.dirty.ratio`).
     pub min_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`.
+    /// Minimum age of a record before it may be compacted, in milliseconds
+    /// (`min.compaction.lag.ms`).
     pub min_lag_ms: i64,
-    /// `max.compaction.lag.ms`.
+    /// Age at which an uncompacted record triggers compaction, in milliseconds
+    /// (`max.compaction.lag.ms`).
     pub max_lag_ms: i64,
-    /// `delete.retention.ms`.
+    /// Time for which compaction retains tombstones, in milliseconds (`delete.retention.ms`).
     pub delete_retention_ms: i64,
 }
 
 /// The limits that trigger a sync under a flush policy other than `durable`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FlushBound {
-    /// `flush.messages`.
+    /// Number of unsynced records that triggers a sync (`flush.messages`).
     pub messages: i64,
-    /// `flush.ms`.
+    /// Time after which unsynced records trigger a sync, in milliseconds (`flush.ms`).
     pub ms: i64,
 }
 
 /// The allowed difference between a record's timestamp and the current time, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimestampBound {
-    /// `message.timestamp.before.max.ms`.
+    /// Maximum time by which a record's timestamp may be in the past
+    /// (`message.timestamp.before.max.ms`).
     pub before_ms: i64,
-    /// `message.timestamp.after.max.ms`.
+    /// Maximum time by which a record's timestamp may be in the future
+    /// (`message.timestamp.after.max.ms`).
     pub after_ms: i64,
 }
 
@@ -88,33 +96,39 @@ pub struct TimestampBound {
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicConfig {
     overrides: Overrides,
-    /// `cleanup.policy`.
+    /// Selects whether old records are deleted, compacted or both (`cleanup.policy`).
     pub cleanup: Cleanup,
     /// The compaction settings, which apply if the topic is compacted.
     pub compaction: Compaction,
-    /// `retention.ms`. `None` (-1) means no time limit.
+    /// Time for which records are retained, in milliseconds (`retention.ms`). `None` means no time
+    /// limit.
     pub retention_ms: Option<i64>,
-    /// `retention.bytes`, per partition. `None` (-1) means no size limit.
+    /// Size limit for retention, in bytes per partition (`retention.bytes`). `None` means no size
+    /// limit.
     pub retention_bytes: Option<u64>,
     /// The limits at which the active segment rolls.
     pub roll: Roll,
     /// `max.message.bytes`: the maximum size of a batch after compression.
     pub max_message_bytes: usize,
-    /// `compression.type`. `None` (`producer`) stores batches as received.
+    /// The compression of stored batches (`compression.type`). `None` keeps the compression that
+    /// the producer used.
     pub stored_as: Option<StoredAs>,
-    /// `message.timestamp.type`.
+    /// Selects whether records carry the producer's timestamp or the log append time
+    /// (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
     /// The allowed range of record timestamps around the current time.
     pub timestamp_bound: TimestampBound,
-    /// `index.interval.bytes`.
+    /// Bytes of record data between index entries (`index.interval.bytes`).
     pub index_interval_bytes: u64,
-    /// `highwater.flush`.
+    /// The policy that decides when appended records are synced and become visible
+    /// (`highwater.flush`).
     pub flush: Flush,
     /// The limits that trigger a sync.
     pub flush_bound: FlushBound,
-    /// `highwater.archive`. `None` (`default`) uses the server's setting.
+    /// Whether the topic's closed segments are archived (`highwater.archive`). `None` uses the
+    /// server's default.
     pub archive: Option<bool>,
-    /// `highwater.hold.NAME`, by name.
+    /// The topic's retention holds, one for each `highwater.hold.NAME` setting.
     pub holds: Vec<Hold>,
 }
 
@@ -176,8 +190,11 @@ impl TopicConfig {
         })
     }
 
-    /// Rejects a changed `max.message.bytes` that exceeds the largest request that the log accepts.
-    /// [`Self::parse`] accepts such a value, so that a topic that was stored with it still opens.
+    /// Rejects a change that sets `max.message.bytes` above the maximum request size. `before` is
+    /// the previous configuration.
+    ///
+    /// [`Self::parse`] accepts such a value, so that an existing topic with that value can still be
+    /// opened.
     ///
     /// # Errors
     /// [`LogError::InvalidConfig`].
@@ -341,7 +358,8 @@ impl Texts<'_> {
         })
     }
 
-    /// Validates the settings that have no effect. Their values must still be valid for Kafka.
+    /// Validates the Kafka topic settings that this log accepts but ignores. Their values must
+    /// still be ones that Kafka accepts.
     fn check_without_effect(&self) -> Result<(), LogError> {
         self.number("file.delete.delay.ms", 0, i64::MAX)?;
         self.number("min.insync.replicas", 1, INT_MAX)?;
@@ -357,7 +375,8 @@ impl Texts<'_> {
     }
 }
 
-/// Returns true for an empty list, `*`, or `partition:broker` pairs such as `0:1,1:1`.
+/// Returns true if `text` is a valid list of throttled replicas: empty, `*`, or `partition:broker`
+/// pairs such as `0:1,1:1`.
 fn is_replicas(text: &str) -> bool {
     let is_pair = |pair: &str| {
         let numbers = pair.trim().split_once(':');

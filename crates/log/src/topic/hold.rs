@@ -30,16 +30,16 @@ pub(super) const FORM: &str = "specify OFFSET, or PARTITION:OFFSET for each held
 pub struct Hold {
     /// The hold's name, which identifies its owner or purpose.
     pub name: String,
-    /// The first held offset of each partition.
+    /// The first offset that the hold protects in each partition.
     pub from: HeldFrom,
     /// Expiry time, in milliseconds since 1970.
     pub until_ms: Option<i64>,
-    /// The time at which the log had to delete held records, in milliseconds since 1970. The hold
-    /// is then broken and has no effect.
+    /// The time at which a full log overrode this hold and deleted protected records, in
+    /// milliseconds since 1970. If this is set, the hold no longer has any effect.
     pub broken_ms: Option<i64>,
 }
 
-/// The offsets from which records are held.
+/// The first offsets that a retention hold protects from deletion.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum HeldFrom {
     /// The same offset in every partition.
@@ -73,8 +73,8 @@ impl Hold {
         Some(Self { name: name.to_owned(), from, until_ms, broken_ms })
     }
 
-    /// Returns the first held offset of a partition at `now_ms`, or `None` if nothing is held
-    /// there.
+    /// Returns the first offset that this hold protects in `partition` at time `now_ms`, or `None`
+    /// if it protects nothing there.
     pub fn holds(&self, partition: i32, now_ms: i64) -> Option<i64> {
         let over = self.until_ms.is_some_and(|until| until <= now_ms);
         if over || self.broken_ms.is_some() { None } else { self.from.of(partition) }
@@ -99,7 +99,8 @@ impl HeldFrom {
         (!each.is_empty()).then_some(Self::Each(each))
     }
 
-    /// Returns the first held offset of a partition, if the partition is held.
+    /// Returns the first offset that the hold protects in `partition`, or `None` if the hold does
+    /// not apply to that partition.
     pub fn of(&self, partition: i32) -> Option<i64> {
         match self {
             Self::Every(offset) => Some(*offset),
@@ -120,15 +121,16 @@ fn offset(word: &str) -> Option<i64> {
     word.parse().ok().filter(|offset| *offset >= 0)
 }
 
-/// Returns a partition's active hold with the lowest offset, and that offset.
+/// Returns the active retention hold that protects the lowest offset in `partition`, together with
+/// that offset.
 pub(crate) fn tightest(config: &TopicConfig, now_ms: i64, partition: i32) -> Option<(&Hold, i64)> {
     let holds = config.holds.iter();
     let held = holds.filter_map(|hold| Some((hold, hold.holds(partition, now_ms)?)));
     held.min_by_key(|(_, from)| *from)
 }
 
-/// Returns a partition's first held offset, or `None` if nothing is held. Retention, DeleteRecords
-/// and compaction remove no record at or above it.
+/// Returns the lowest offset in `partition` that a retention hold protects, if any. Retention,
+/// DeleteRecords and compaction remove no record at or above that offset.
 pub(crate) fn held_from(config: &TopicConfig, now_ms: i64, partition: i32) -> Option<i64> {
     tightest(config, now_ms, partition).map(|(_, from)| from)
 }
@@ -163,7 +165,8 @@ pub(crate) fn check_new(
     Ok(())
 }
 
-/// Appends `broken TIME` to a hold's value.
+/// Appends `broken TIME` to the value of a retention hold's setting, to record that protected
+/// records were deleted.
 pub(crate) fn broken_text(text: &str, now_ms: i64) -> String {
     let time = Timestamp::from_millisecond(now_ms).unwrap_or(Timestamp::UNIX_EPOCH);
     format!("{} broken {time:.0}", text.trim())

@@ -23,7 +23,7 @@ pub struct TopicInfo {
     pub id: Uuid,
     /// The number of partitions.
     pub partitions: i32,
-    /// The settings.
+    /// The topic's settings.
     pub config: Arc<TopicConfig>,
 }
 

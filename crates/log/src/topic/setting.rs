@@ -84,7 +84,10 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = &[
     setting("unclean.leader.election.enable", "false", Boolean, "Accepted but has no effect; a single node has no other leader to elect."),
 ];
 
-/// Kafka's other topic settings and their defaults, as of 4.4, or of 3.9 for those that 4.0 removed.
+/// Kafka topic settings that Highwater accepts only with their default values, as pairs of name and
+/// default.
+///
+/// The defaults are those of Kafka 4.4, or of Kafka 3.9 for settings that 4.0 removed.
 const DEFAULT_ONLY: &[(&str, &str)] = &[
     ("errors.deadletterqueue.group.enable", "false"),
     ("local.retention.bytes", "-2"),

@@ -64,8 +64,8 @@ fn filled() -> Bench {
     bench
 }
 
-/// Covers a backup whose last segment has gaps and is fully scanned, because the active segment is
-/// empty.
+/// Checks that restore accepts the offset gaps that compaction left in the backup's last segment.
+/// That segment gets a full scan when the restored log opens.
 #[test]
 fn compacted_topic_is_restored_with_its_gaps() {
     let bench = Bench::new();
@@ -119,7 +119,8 @@ fn restore_keeps_bytes_offsets_ids_and_settings_in_a_new_epoch() {
     assert!(log.next_producer_id().unwrap() >= bench.log.next_producer_id().unwrap());
 }
 
-/// Records written after the backup are lost, and their epochs must not be reused.
+/// Checks that every restore starts a new leader epoch. Records written after the backup are lost,
+/// so their epochs must not be reused.
 #[test]
 fn each_restore_raises_the_epoch_even_without_new_records() {
     let bench = filled();

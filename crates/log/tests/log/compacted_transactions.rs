@@ -54,8 +54,8 @@ fn markers(partition: &Partition) -> Vec<i64> {
     headers(partition).iter().filter(|header| control(header)).map(|one| one.base_offset).collect()
 }
 
-/// Returns the keys and values by offset, filtered with each response's aborted list as a
-/// `read_committed` consumer does.
+/// Reads the partition as a `read_committed` consumer does, skipping aborted transactions. Returns
+/// each record's key and value by offset.
 fn committed(partition: &Partition) -> BTreeMap<i64, (Bytes, Option<Bytes>)> {
     let (mut found, mut offset) = (BTreeMap::new(), 0);
     loop {
@@ -134,8 +134,8 @@ fn aborted_record_supersedes_nothing_and_is_removed() {
     assert_eq!(keys(&bench.partition())[..2], due[..2]);
 }
 
-/// Checks that a producer epoch survives when compaction has removed the earlier records and a
-/// transaction marker is its only trace.
+/// Checks that the partition still knows a producer's epoch when only a transaction marker records
+/// it, because compaction removed the producer's batches.
 #[test]
 fn epoch_from_a_marker_survives_compaction_and_lost_snapshots() {
     let bench = Bench::new();

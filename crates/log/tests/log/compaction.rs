@@ -260,8 +260,8 @@ fn read_at_a_removed_offset_returns_the_next_batch() {
     assert_eq!(ask(&partition, OffsetSpec::Earliest), (0, -1, 0), "the log start stays");
 }
 
-/// One segment ends in empty batches, and another has only an empty batch. A read from any offset
-/// still reaches the records after them.
+/// Checks that a read from any offset skips the empty batches that compaction left and reaches the
+/// following records.
 #[test]
 fn reader_skips_empty_batches_at_the_end_of_a_segment() {
     let bench = Bench::new();
@@ -455,7 +455,8 @@ fn topic_deletion_and_shutdown_interrupt_compaction() {
     }
 }
 
-/// Returns a log whose cleaner has begun to copy topic `t`, at a rate that takes over 20 minutes.
+/// Returns a log in which compaction of topic `t` has started. Its I/O is throttled so that it
+/// would take over 20 minutes.
 fn during_a_slow_compaction(dir: &std::path::Path) -> Log {
     let log = Log::open(Arc::new(RealFileSystem), dir, support::manual()).unwrap();
     log.create_topic("t", 1, support::settings(&[COMPACT, EAGER])).unwrap();

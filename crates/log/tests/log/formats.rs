@@ -16,15 +16,20 @@ use crate::support::{Bench, NOW, Put, ask, batch, numbered, open, part, settings
 
 const FORMAT_1: &str = include_str!("formats/1.txt");
 
-/// A fixture that adds transactions, with their index and snapshot entries.
+/// A data directory fixture that includes transactions, with their transaction indexes and producer
+/// snapshots.
 const FORMAT_2: &str = include_str!("formats/2.txt");
 
-/// A catalog fixture that replaces the one in [`FORMAT_2`]. It has a topic list without `x`, an
-/// obsolete change file, and change files that add `x` and that add and remove another topic.
+/// A fixture of a topic catalog with change files, used in place of the catalog in [`FORMAT_2`].
+///
+/// Its `topics.json` lacks topic `x`. One change file is obsolete, one adds `x`, and others add and
+/// remove another topic.
 const CATALOG_2: &str = include_str!("formats/catalog-2.txt");
 
-/// Writes the content of every fixture: a topic with a raised log start, a closed and an active
-/// segment, and a producer. Format 2 adds a topic with an aborted and an open transaction.
+/// Writes the test data that the format fixtures contain.
+///
+/// One topic has a log start offset above 0, a closed segment, an active segment and an idempotent
+/// producer. Since format 2, another topic has one aborted and one open transaction.
 fn fill(bench: &Bench) {
     let partition = bench.topic(&[("index.interval.bytes", "0"), ("max.message.bytes", "2000000")]);
     for id in 0..2 {

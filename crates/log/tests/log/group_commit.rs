@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::support::{NOW, batch, settings};
 
-/// The real file system, with data syncs that block while a gate is closed.
+/// A wrapper around the real file system that lets a test block and unblock data syncs.
 #[derive(Debug, Default)]
 struct Gated {
     real: RealFileSystem,
@@ -42,7 +42,7 @@ impl Gate {
         self.moved.notify_all();
     }
 
-    /// Waits until a sync is blocked at the gate.
+    /// Waits until a data sync has started and is blocked by the test.
     fn await_sync(&self) {
         let mut shut = self.shut.lock();
         while self.waiting.load(Ordering::SeqCst) == 0 {
@@ -120,7 +120,7 @@ struct Shared {
 }
 
 impl Drop for Shared {
-    /// Opens the gate, so that a failed test does not leave the flush threads blocked.
+    /// Unblocks all syncs, so that a failed test does not leave the flush threads waiting.
     fn drop(&mut self) {
         self.gate.set(false);
     }

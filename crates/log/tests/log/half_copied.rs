@@ -86,8 +86,8 @@ fn remove(path: &Path) {
 
 type Damage<'a> = (&'a str, &'a dyn Fn(&Path));
 
-/// Applies each damage to a fresh directory, then calls `then` with the directory and the damaged
-/// file's name.
+/// Runs one test case for each element of `damages`: creates a data directory, damages it, and
+/// calls `then` with the directory and the damaged file's name.
 fn each(clean: bool, damages: &[Damage<'_>], then: impl Fn(&Path, &str)) {
     for (file, damage) in damages {
         let dir = folder(clean);

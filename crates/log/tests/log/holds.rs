@@ -66,7 +66,8 @@ fn delete_records_is_rejected_with_the_name_of_the_hold() {
     assert!(matches!(partition.delete_records(10), Err(LogError::Held { .. })));
 }
 
-/// Creates a log at its size limit. Its topics `t` and `small` are both held from offset 4.
+/// Creates a log at its size limit. Its topics `t` and `small` both have a retention hold from
+/// offset 4.
 fn full() -> (tempfile::TempDir, Log) {
     let dir = tempfile::tempdir().unwrap();
     let size = batch(&[NOW, NOW]).len() as u64;

@@ -1,4 +1,4 @@
-//! The log on a real file system, and on a model that loses whatever was not synced.
+//! Tests of the log, on the real file system and on a simulated one that loses unsynced data.
 
 #![allow(unreachable_pub, clippy::print_stdout, clippy::unwrap_used, reason = "tests")]
 

@@ -45,7 +45,8 @@ fn active_segment_is_deleted_once_all_records_expire() {
     assert_eq!(bench.partition().put(batch(&[NOW])).base_offset, 2);
 }
 
-/// Records that are held, not yet visible or blocked by an open transaction are not deleted.
+/// Checks that retention keeps records that are under a retention hold, not yet visible, or blocked
+/// by an open transaction.
 #[test]
 fn active_segment_with_held_or_invisible_records_is_kept() {
     let bench = Bench::new();

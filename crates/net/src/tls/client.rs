@@ -1,4 +1,4 @@
-//! Builds the `rustls` configuration of every client.
+//! Builds `rustls` configurations for TLS clients.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub enum Verification {
     None,
     /// The certificate must be valid and chain to one of these authorities.
     Chain(RootCertStore),
-    /// Like `Chain`, and the certificate must name the host.
+    /// The certificate must be valid, chain to one of these authorities, and match the server's
+    /// host name.
     Full(RootCertStore),
 }
 
@@ -83,7 +84,8 @@ pub const fn rejects_client(alert: AlertDescription) -> bool {
     )
 }
 
-/// Ignores the host name. Verifies handshake signatures, and the chain if there are roots.
+/// A server certificate verifier that does not check the host name. It always verifies the
+/// handshake signatures. It verifies the certificate chain only if `roots` is set.
 #[derive(Debug)]
 struct AnyHost {
     roots: Option<RootCertStore>,

@@ -18,8 +18,10 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// Makes `ring` the process's default provider, for libraries that configure `rustls` themselves.
-/// Without a default, they panic if the binary contains two providers.
+/// Makes `ring` the process's default `rustls` crypto provider.
+///
+/// Libraries that build their own `rustls` configuration need a default. Without one, they panic if
+/// the binary contains two providers.
 pub fn install_default_provider() {
     // An error means that a default is already installed.
     let _ = ring::default_provider().install_default();

@@ -1,4 +1,5 @@
-//! Reads certificates and keys. Errors never quote a file, because a setting can name any file.
+//! Reads PEM certificates and keys. Error messages never quote a file's contents, because a setting
+//! could name any file, including one with secrets.
 
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -7,7 +8,8 @@ pub use tokio_rustls::rustls::pki_types::pem::Error;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// The size limit of a PEM file. The bundle of all public authorities has about 200 KiB.
+/// The maximum size of a PEM file in bytes. For comparison, a bundle of all public certificate
+/// authorities is about 200 KiB.
 pub const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// The reason that a PEM file cannot be read.
@@ -42,10 +44,10 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>, ReadError> {
     Ok(bytes)
 }
 
-/// Parses all certificates.
+/// Parses all certificates in PEM text.
 ///
 /// # Errors
-/// If the text is malformed, or [`Error::NoItemsFound`] if it has no certificate.
+/// Fails if the text is malformed. Returns [`Error::NoItemsFound`] if it has no certificate.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
     if all.is_empty() { Err(Error::NoItemsFound) } else { Ok(all) }

@@ -1,8 +1,9 @@
 //! A listener's certificate and key, which can be replaced while the listener runs.
 //!
-//! The owner polls [`ServerTls::refresh`]. Changed files are loaded only after they stay the same
-//! for one more poll, so that a new certificate is not paired with the old key. If the new files
-//! are unusable, the old ones stay in use and the error is reported.
+//! The caller must call [`ServerTls::refresh`] periodically. Changed files are loaded only once two
+//! consecutive calls see the same file metadata, so that a new certificate is not paired with the
+//! old key. If the new files are unusable, the old certificate stays in use and the error is
+//! reported.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use super::provider;
 /// A listener's PEM files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsFiles {
-    /// The certificate and its intermediates.
+    /// The file with the server's certificate, followed by any intermediate certificates.
     pub cert: PathBuf,
     /// The private key.
     pub key: PathBuf,
@@ -28,14 +29,16 @@ pub struct TlsFiles {
     pub clients: ClientCertificates,
 }
 
-/// Whether clients present a certificate. Each path names the trusted authorities.
+/// A listener's policy for TLS client certificates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClientCertificates {
     /// No certificate is requested.
     Ignored,
-    /// A certificate identifies its client. Other clients log in.
+    /// A client may present a certificate, or connect without one and authenticate in another way.
+    /// The path is the PEM file of the authorities that may sign client certificates.
     Optional(PathBuf),
-    /// Clients without a certificate are rejected.
+    /// A client without a certificate is rejected. The path is the PEM file of the authorities that
+    /// may sign client certificates.
     Required(PathBuf),
 }
 
@@ -45,19 +48,19 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("{}: {reason}", path.display())]
     File {
-        /// The file.
+        /// The path of the unusable file.
         path: PathBuf,
-        /// The cause.
+        /// A description of the problem with the file.
         reason: String,
     },
     /// The certificate and the key are not a usable pair.
     #[error("certificate {} and key {}: {reason}", cert.display(), key.display())]
     Pair {
-        /// The certificate.
+        /// The path of the certificate file.
         cert: PathBuf,
-        /// The key.
+        /// The path of the private key file.
         key: PathBuf,
-        /// The cause.
+        /// A description of the problem with the certificate or key.
         reason: String,
     },
 }
@@ -84,20 +87,21 @@ struct State {
     config: Arc<ServerConfig>,
     ends: i64,
     seen: Stamp,
-    /// The files' metadata after a change that only one refresh has seen so far. The files are
-    /// reloaded when the next refresh sees the same metadata.
+    /// The metadata of changed certificate or key files that are not loaded yet. The files are
+    /// loaded if the next `refresh` call sees the same metadata.
     changing: Option<Stamp>,
     fault: Option<TlsError>,
 }
 
-/// Each file's inode, length and ctime. The ctime also changes with the mode and the owner.
+/// The inode, length and ctime (seconds and nanoseconds) of each PEM file, used to detect changes.
+/// The ctime also reveals a change of the file's permissions or owner.
 type Stamp = Vec<Option<(u64, u64, i64, i64)>>;
 
 impl ServerTls {
-    /// Reads the files.
+    /// Creates a listener's TLS configuration from its PEM files.
     ///
     /// # Errors
-    /// If a file is unreadable or invalid.
+    /// Fails if a file is unreadable or invalid.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let seen = files.stamp();
         let (config, ends) = files.read()?;
@@ -105,10 +109,12 @@ impl ServerTls {
         Ok(Self { files, state: Mutex::new(state) })
     }
 
-    /// Reloads the files if they have changed. Returns whether it did.
+    /// Reloads the certificate and key files if they have changed. Returns true if they were
+    /// reloaded.
     ///
     /// # Errors
-    /// Once per change, if the new files are unusable. An unreadable file is retried on each call.
+    /// Fails if the new files are unusable. The error is returned only once for each change of the
+    /// files. A file that could not be read is retried on every call.
     pub fn refresh(&self) -> Result<bool, TlsError> {
         let now = self.files.stamp();
         let mut state = self.state();
@@ -143,7 +149,8 @@ impl ServerTls {
         self.state().ends
     }
 
-    /// Returns the error that prevents use of the files now on disk, if any.
+    /// Returns the error from the last attempt to reload the certificate and key, or `None` if the
+    /// last attempt succeeded.
     pub fn fault(&self) -> Option<TlsError> {
         self.state().fault.clone()
     }
@@ -183,7 +190,8 @@ impl TlsFiles {
             .collect()
     }
 
-    /// Returns the configuration and the certificate's expiry.
+    /// Reads the PEM files. Returns the `rustls` server configuration, and the certificate's expiry
+    /// time in Unix seconds.
     fn read(&self) -> Result<(Arc<ServerConfig>, i64), TlsError> {
         let pair = |reason: String| TlsError::Pair {
             cert: self.cert.clone(),
@@ -222,8 +230,8 @@ impl TlsFiles {
     }
 }
 
-/// Returns a DER certificate's expiry in Unix seconds, or `None` if the certificate is malformed or
-/// its subject is not text.
+/// Returns a DER certificate's expiry time in Unix seconds. Returns `None` if the certificate is
+/// malformed, or if an attribute of its subject name cannot be decoded as a string.
 fn expiry(der: &[u8]) -> Option<i64> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     let is_text = certificate.subject().iter_attributes().all(|it| it.as_str().is_ok());

@@ -15,10 +15,12 @@ use super::{ClientConfig, TlsConnector, TlsStream, Verification, client_config, 
 pub const CONVERT_JAVA_STORE: &str = "convert certificates with keytool -list -rfc -keystore FILE > FILE.pem \
      or a key with openssl pkcs12 -in FILE -nodes -out FILE.pem, and set the store type to PEM";
 
-/// A client's TLS settings. Files are read for each connection, so renewal needs no restart.
+/// A client's TLS settings. The PEM files are read again for each connection, so a renewed
+/// certificate takes effect without a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientTls {
-    /// The trusted authorities. With `None`, those of the operating system are used.
+    /// The trusted certificate authorities. With `None`, the operating system's authorities are
+    /// trusted.
     pub authorities: Option<Pem>,
     /// The client's certificate chain and its key.
     pub identity: Option<(Pem, Pem)>,
@@ -33,10 +35,10 @@ impl Default for ClientTls {
 }
 
 impl ClientTls {
-    /// Checks that a connection could use the settings.
+    /// Checks that the configured certificates and key can be read and used.
     ///
     /// # Errors
-    /// Like [`Self::config`].
+    /// Returns a message that names the unusable setting.
     pub fn check(&self) -> Result<(), String> {
         self.config().map(drop)
     }
@@ -50,10 +52,10 @@ impl ClientTls {
         self.config_with(verify(self.roots()?))
     }
 
-    /// Builds a client configuration that accepts any server.
+    /// Builds a client configuration that does not verify the server's certificate.
     ///
     /// # Errors
-    /// Like [`Self::config`].
+    /// Returns a message that names the unusable setting.
     pub fn unverified_config(&self) -> Result<ClientConfig, String> {
         self.config_with(Verification::None)
     }
@@ -103,21 +105,22 @@ impl ClientTls {
     }
 }
 
-/// The location of PEM data, and the setting that names it.
+/// PEM data that is configured as a file or as text, together with the setting's name for error
+/// messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pem {
-    /// The setting, such as `ssl.truststore.location`.
+    /// The name of the setting, such as `ssl.truststore.location`.
     pub setting: &'static str,
-    /// The location.
+    /// The file path or the PEM text that the setting contains.
     pub place: PemPlace,
 }
 
-/// The location of PEM data.
+/// The source of PEM data: a file, or the text of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PemPlace {
-    /// A file.
+    /// The path of a PEM file.
     File(PathBuf),
-    /// The value of the setting.
+    /// PEM text that is given directly as the setting's value.
     Text(Password),
 }
 

@@ -1,5 +1,5 @@
-//! Database-wide rules: DOC-1, 2 and 11 to 16, and whether the stored position belongs to this
-//! database.
+//! The `highwater doctor` checks that apply to the whole database (DOC-1, DOC-2 and DOC-11 to
+//! DOC-16). They also check that the connector's stored position belongs to this database.
 
 use highwater_connector::{Finding, Severity};
 use highwater_oracle::mining::topology;

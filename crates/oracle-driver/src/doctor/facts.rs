@@ -41,8 +41,9 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// Collects the facts. Those for blocking problems come first and those for advice last,
-    /// because the deadline may expire.
+    /// Queries the database for the facts that the health checks need. Facts about problems that
+    /// prevent capture are queried first, because the deadline may expire before all queries have
+    /// run.
     pub(super) fn gather(mut inquiry: Inquiry, settings: &Settings) -> Self {
         let mut facts = Self::default();
         facts.read_user(&mut inquiry);

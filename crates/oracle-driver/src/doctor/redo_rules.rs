@@ -1,4 +1,5 @@
-//! Rules for redo availability: DOC-9, 10, 20, 23 and 24, and the redo for the stored position.
+//! The `highwater doctor` checks that redo logs are kept long enough (DOC-9, DOC-10, DOC-20, DOC-23
+//! and DOC-24), and that the redo at the connector's stored position still exists.
 
 use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
 use highwater_oracle::mining::inventory;
@@ -67,9 +68,10 @@ fn switches(case: &RuleInput<'_>) -> Option<Finding> {
     ))
 }
 
-/// Returns the required redo retention in hours. It includes the age at which an open transaction
-/// is copied to the journal topic, because until then a restart must reread that transaction's
-/// redo.
+/// Returns the number of hours for which redo logs must be kept.
+///
+/// The result includes the time for which a transaction can stay open before it is copied to the
+/// journal topic. Until then, a restart must read that transaction's redo again.
 fn needed_h(case: &RuleInput<'_>) -> u64 {
     DOWNTIME_H + case.settings.journal.threshold.as_secs().div_ceil(HOUR_S.unsigned_abs())
 }

@@ -116,7 +116,8 @@ fn alter(case: &RuleInput<'_>, table: &TableName, how: &str) -> String {
     format!("{}ALTER TABLE {} {how};", enter.unwrap_or_default(), qualified(table))
 }
 
-/// Reports the table with its columns that match `is_at_fault`, if there are any.
+/// Returns a violation that names the table and its columns for which `is_at_fault` is true.
+/// Returns `None` if there are no such columns.
 fn columns(table: &Table, remedy: &str, is_at_fault: impl Fn(&ColumnLayout) -> bool) -> Violation {
     let found: Vec<_> = table.layout.columns.iter().filter(|it| is_at_fault(it)).collect();
     let names = joined(found.iter().map(|it| format!("{} {}", it.name, it.type_name)), ", ");

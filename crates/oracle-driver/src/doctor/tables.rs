@@ -15,8 +15,10 @@ use crate::statement::{Statement, is_in, literal};
 
 type Read = Result<(), SessionError>;
 
-/// A view to query: its name, its owner column, the other columns to select, a condition, and the
-/// function that applies a row to its table.
+/// The definition of a query on one dictionary view.
+///
+/// The fields are the view's name, its owner column, the other columns to select, a SQL condition,
+/// and a function that stores a result row in its `Table`.
 type View =
     (&'static str, &'static str, &'static str, &'static str, fn(&mut Table, &mut Cells) -> Read);
 

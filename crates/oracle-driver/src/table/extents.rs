@@ -60,7 +60,8 @@ impl Block {
     }
 }
 
-/// Returns every `every`-th block of a table, in order.
+/// Returns the data blocks at which a table is split into ROWID ranges. The blocks are in ROWID
+/// order and `every` blocks apart.
 pub(crate) fn cuts(
     link: &mut Link,
     table: &TableName,

@@ -1,5 +1,5 @@
-//! Reads tables on a separate connection, which can switch to a table's pluggable database.
-//! LogMiner's connection must not.
+//! Reads tables on a dedicated connection. That connection switches to each table's pluggable
+//! database, which the LogMiner connection must not do.
 
 use std::ops::ControlFlow;
 
@@ -29,15 +29,16 @@ pub(crate) struct TableReader {
     is_common: bool,
     /// The container to which the connection has switched.
     pdb: Option<String>,
-    /// That container's national character set, once a national column has been read.
+    /// The national character set of the current container. `None` until a query reads an NCHAR,
+    /// NVARCHAR2 or NCLOB column.
     national: Option<NationalCharset>,
     most_rows: usize,
     fetch: FetchSize,
     /// The fetch size for queries that select only keys. It is separate so that their narrow rows
     /// do not enlarge the fetches of whole rows.
     key_fetch: FetchSize,
-    /// Cached range boundaries: the table last read by ROWID, the blocks per range, and the
-    /// boundaries.
+    /// The cached ROWID ranges of the table that was last read in ROWID order. The tuple holds the
+    /// table's name, the number of blocks per range, and the blocks at which the ranges are split.
     cuts: Option<(TableName, usize, Vec<Block>)>,
 }
 

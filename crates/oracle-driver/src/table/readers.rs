@@ -13,8 +13,8 @@ use highwater_oracle::{
 use super::reader::{ROWS_FOR_A_BLOCK, TableReader, Take};
 use crate::link::Login;
 
-/// Target size in bytes of one round (a set of ranges fetched in parallel) when reading in key
-/// order. The rest of a round is discarded when a snapshot chunk ends inside it.
+/// Target total size in bytes of the key ranges that are fetched in parallel at one time. If a
+/// snapshot chunk ends within these ranges, the remaining fetched rows are discarded.
 const ROUND_BYTES: usize = 4 << 20;
 
 /// Size in bytes at which the read of one range ends early.
@@ -39,7 +39,7 @@ pub(crate) struct TableReaders {
     /// Maximum number of connections. It is lowered from the configured number after a failed
     /// login.
     max_readers: usize,
-    /// The table to which `round_rows` and `range_blocks` are adapted.
+    /// The table for which the read sizes `round_rows` and `range_blocks` were last tuned.
     table: Option<TableName>,
     /// Number of rows in one round of parallel reads, when reading in key order.
     round_rows: usize,
@@ -207,7 +207,8 @@ impl TableReaders {
         }
     }
 
-    /// Fetches the first ranges, one on each connection.
+    /// Fetches consecutive row ranges in parallel, one on each open connection. Entries of `ends`
+    /// beyond the number of connections are not fetched.
     fn fetch(
         &mut self,
         scan: Scan<'_>,

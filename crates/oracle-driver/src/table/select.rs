@@ -95,8 +95,8 @@ fn after(key: &[(&ColumnLayout, &String)], binds: &mut Binds) -> String {
     any_of((0..key.len()).map(above_at))
 }
 
-/// Builds a comparison of a column with a bound value. Date masks include the year's sign, which
-/// key order needs.
+/// Builds a SQL comparison of a key column with a bind value. Dates use a format with a signed
+/// year, so that BC dates compare in the right order.
 fn compared((column, text): (&ColumnLayout, &String), how: &str, binds: &mut Binds) -> String {
     let bind = binds.add(&**text);
     let value = match Form::of(column) {
@@ -121,9 +121,11 @@ fn frontier(column: &ColumnLayout) -> String {
     }
 }
 
-/// Returns the select-list expression for a column. The server formats times as LogMiner does,
-/// because the driver would drop the zone. A LOB is preceded by its length, which distinguishes
-/// empty from NULL, and is omitted if it is too long.
+/// Returns the SELECT expression for a column.
+///
+/// Times are converted to text in LogMiner's format, because the driver would drop the time zone.
+/// For a LOB, the length is selected first, to distinguish an empty value from NULL. The content of
+/// a LOB longer than `most` is not selected.
 fn value(column: &ColumnLayout, most: u64, converts_national: bool) -> String {
     let name = quoted(&column.name);
     let large = |lob: &str| {

@@ -12,7 +12,8 @@ use highwater_oracle_sim::SimulationSettings;
 
 use crate::rig::{Rig, TEST_TIMEOUT, script};
 
-/// Overrides of view columns, each with text from the finding that it must cause.
+/// Simulated misconfigurations. Each entry pairs overridden values of Oracle view columns with text
+/// that the resulting `highwater doctor` finding must contain.
 const FAULTS: &[(&str, &str)] = &[
     ("V$DATABASE.LOG_MODE=NOARCHIVELOG", "ALTER DATABASE ARCHIVELOG"),
     ("V$DATABASE.SUPPLEMENTAL_LOG_DATA_MIN=NO", "ALTER DATABASE ADD SUPPLEMENTAL"),

@@ -72,7 +72,8 @@ fn logs_are_added_again_only_after_a_switch_an_error_or_a_reconnect() {
     assert_eq!(calls(), [5, 5]);
 }
 
-/// A database that limits logins, and holds the first range queries until `together` of them run.
+/// A simulated database that limits the number of logins. It blocks the first range queries until
+/// `together` of them are running, which proves that they run in parallel.
 #[derive(Clone)]
 struct Gate {
     instance: Instance,

@@ -1,5 +1,5 @@
-//! Tests of the driver against the protocol double. The property test that an engine loses nothing
-//! through them is in `crates/oracle`.
+//! Tests of the driver against a simulated Oracle server that speaks the wire protocol. The
+//! property test that no change is lost through the driver is in `crates/oracle`.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
 

@@ -1,4 +1,5 @@
-//! Checks that results through the driver and the double equal the simulation's own.
+//! Checks that reading a simulated database through the driver and the wire protocol gives the same
+//! results as reading the simulation directly.
 
 use std::ops::ControlFlow;
 

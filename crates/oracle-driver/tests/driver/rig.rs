@@ -83,7 +83,7 @@ impl Rig {
         self.start(more, signals, Vec::new()).await
     }
 
-    /// Starts a task that finds these table descriptions.
+    /// Starts a source task with the given table descriptions already stored.
     pub(crate) async fn start(
         &self,
         more: &[(&str, &str)],

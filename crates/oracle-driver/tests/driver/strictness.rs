@@ -1,4 +1,5 @@
-//! The double rejects what Oracle rejects, so the other tests show that the source's SQL and grants are valid.
+//! Checks that the simulated Oracle server rejects the SQL and missing privileges that a real
+//! server rejects. The other tests rely on this to validate the source's SQL and grants.
 
 use highwater_oracle::{ErrorClass, SessionError};
 use highwater_oracle_double::{Backend as _, Grants, Profile, Reply, Value};

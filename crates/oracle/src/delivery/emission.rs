@@ -93,9 +93,9 @@ impl Emission {
 
     /// Returns the source position after the first `changes` changes of the transaction.
     ///
-    /// With transaction metadata enabled, the result never covers the last change; only the
-    /// position of the `END` record does. Otherwise a restart might have to write the `END` record
-    /// alone, which the connector cannot do.
+    /// If transaction metadata is enabled, only the `END` record's position marks the last change
+    /// as delivered. Otherwise a crash just before `END` would require a restart to write that
+    /// record alone, which the connector cannot do.
     fn position(&self, changes: u64) -> Arc<dyn Position> {
         let most = self.committed.count.saturating_sub(self.metadata.is_some().into());
         (self.positions)(changes.min(most).max(self.skip))

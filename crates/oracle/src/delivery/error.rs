@@ -10,8 +10,8 @@ use crate::{Code, OracleError, RedoPoint, TransactionKey, Verb};
 const EXCLUDE: &str = "exclude the column with cdc.columns.exclude, exclude the table with \
      cdc.tables.exclude, or set cdc.on.decode.error=dlq; then reload the table";
 
-/// Returns a decode error that concerns a whole row, so its remedy does not suggest excluding a
-/// column.
+/// Returns a decode error for a whole row. Unlike the errors for single columns, its message does
+/// not suggest excluding a column.
 fn of_row(what: String) -> OracleError {
     let remedy = "exclude the table with cdc.tables.exclude, or set cdc.on.decode.error=dlq; then reload the table";
     OracleError::new(Code::Decode, what, remedy)

@@ -52,8 +52,8 @@ pub(super) fn read<'a>(
     Ok(Read { before, after, row_id: is_real_row_id(&row_id).then_some(row_id) })
 }
 
-/// Returns true for a real ROWID, and false for a synthetic ID or the placeholder of a row with
-/// large objects.
+/// Returns true if `row_id` is an actual Oracle ROWID. Returns false for LogMiner's placeholder for
+/// an unknown ROWID, and for IDs that the connector generated.
 pub(crate) fn is_real_row_id(row_id: &str) -> bool {
     row_id.bytes().all(|byte| byte != b'#') && row_id.bytes().any(|byte| byte != b'A')
 }

@@ -68,8 +68,8 @@ pub struct DebeziumSettings {
 }
 
 impl DebeziumSettings {
-    /// Returns true if consumers may read the records with a schema. With a schema, a column that
-    /// is missing from a row appears as NULL.
+    /// Returns true if consumers may decode the records with a schema. Such consumers cannot tell a
+    /// missing column from a NULL value.
     pub(super) fn has_schemas(&self) -> bool {
         self.modes.is_some() || self.options.path != RecordPath::Direct
     }
@@ -82,8 +82,8 @@ pub struct Output {
     pub server: String,
     /// Database name, used for tables that are not in a PDB.
     pub database: String,
-    /// The generation that records carry. A deliberate replay gets a new generation, which
-    /// distinguishes its records from duplicates (rule P4).
+    /// The replay counter that is written into each record. It changes when an operator
+    /// deliberately replays changes, so that consumers do not drop them as duplicates (rule P4).
     pub generation: Generation,
     /// The destination topics.
     pub topics: TopicNames,

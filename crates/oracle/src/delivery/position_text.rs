@@ -27,11 +27,11 @@ pub(crate) fn ordered(thread: RedoThread, address: RedoAddress) -> String {
     text
 }
 
-/// Returns the ordering lane and the position text of a redo record. A lane is a sequence within
-/// which positions can be compared to drop duplicates; here it is the redo thread (rule P5).
+/// Returns the two values that consumers use to drop duplicates of a redo record: its lane and its
+/// position as sortable text (rule P5).
 ///
-/// A row without a redo address cannot be ordered. It has no lane, so it never causes a record to
-/// be dropped as a duplicate.
+/// The lane is the redo thread, and positions are comparable only within one lane. A record without
+/// a redo address has no lane, so it never causes another record to be dropped.
 pub(crate) fn place(at: &RedoPoint, transaction: &TransactionKey) -> (Option<String>, String) {
     let RedoPoint { thread, scn, address } = at;
     match address {

@@ -30,8 +30,8 @@ pub(crate) struct Shape {
     pub(crate) masked: Vec<(usize, Option<Hash>)>,
     /// The table version number, formatted as text for a record header.
     pub(crate) version_text: Bytes,
-    /// Whether the layout was read from the data dictionary before any later DDL on the table.
-    /// Copied from [`LayoutVersion::is_exact`].
+    /// Whether this table definition was read from the data dictionary before any further DDL
+    /// changed the table. Copied from [`LayoutVersion::is_exact`].
     pub(crate) is_exact: bool,
 }
 

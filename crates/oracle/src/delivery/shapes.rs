@@ -28,8 +28,8 @@ pub(crate) struct Shapes {
     pub(super) revealed: Vec<String>,
 }
 
-/// A summary of a stored table description: whether it has an id, and its column names. It shows
-/// whether the description must be stored again with more information.
+/// A summary of a table description in the schema topic: its column names, and whether it has a
+/// table id. It is used to decide whether a more complete description must be written.
 #[derive(Debug)]
 struct Described {
     has_id: bool,

@@ -52,7 +52,8 @@ fn output(tables: TableTopics) -> Output {
     }
 }
 
-/// Returns positions that hold only the number of delivered changes.
+/// Returns a function that creates test source positions. Each position contains only the number of
+/// changes delivered so far.
 fn positions() -> PositionAt {
     Box::new(|changes| {
         let mut offset = SourceOffset::default();

@@ -87,7 +87,7 @@ impl TopicNames {
         Self { tables, own, registry: TopicRegistry::new(TopicRule::Template, reserved) }
     }
 
-    /// Selects Debezium's Unicode naming of per-table topics if `escapes` is true.
+    /// Sets whether per-table topic names use Debezium's Unicode escapes, such as `_u0024` for `$`.
     #[must_use]
     pub(crate) fn escaping(self, escapes: bool) -> Self {
         Self { registry: self.registry.escaping(escapes), ..self }

@@ -73,8 +73,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Drops an open transaction and lists it as released (abandoned) in the offset, so that a
-    /// later COMMIT is not mistaken for that of a complete transaction.
+    /// Discards an open transaction, and adds it to the offset's list of discarded transactions. If
+    /// its COMMIT appears later, the list shows that the transaction is incomplete.
     fn release(&mut self, key: TransactionKey) {
         self.lobs.forget(key);
         self.buffer.rollback(key);

@@ -55,12 +55,16 @@ impl<O: RecordOutput> Engine<O> {
         self.deliver(committed, skip, positions)
     }
 
-    /// Advances the task's position to a commit with `size` changes. `first` is the transaction's
-    /// first change, or `None` if the transaction was copied to the journal topic.
+    /// Advances the task's position to a commit that has `size` changes.
     ///
-    /// Returns the number of changes already acknowledged and the positions for the rest, or `None`
-    /// if nothing remains to deliver. A journaled transaction advances the progress even if it is
-    /// empty, because its chunks are deleted only after a position with its commit is stored.
+    /// `first` is the transaction's first change, or `None` if the transaction was copied to the
+    /// journal topic.
+    ///
+    /// Returns the number of changes that were already acknowledged, and the source positions for
+    /// the other changes. Returns `None` if nothing remains to be delivered.
+    ///
+    /// A transaction in the journal topic advances the position even if it is empty. Its journal
+    /// records are deleted only after a position with its commit has been stored.
     pub(super) fn passed(
         &mut self,
         commit: CommitPoint,

@@ -37,8 +37,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Keeps a renamed table's excluded and masked columns hidden when its rows appear under the
-    /// new name before the RENAME statement is mined.
+    /// Keeps a table's excluded and masked columns hidden after the table is renamed. This is
+    /// needed because rows can appear under the new name before the RENAME statement is mined.
     pub(super) fn follow_objects(&mut self) {
         for version in self.layouts.follow_objects(self.miner.objects().table_numbers()) {
             self.delivery.forget(&version.table);
@@ -110,11 +110,12 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Switches a table to the layout read from the data dictionary, if that layout was waiting for
-    /// its DDL statement to be mined.
+    /// Switches a table to a newer definition that was read from the data dictionary earlier, if
+    /// there is one.
     ///
-    /// The statement may never be mined. `LAST_DDL_TIME` maps to an SCN only within some seconds,
-    /// so the statement may lie before a position that was moved forward.
+    /// The switch normally waits for the table's DDL statement to appear in the redo, but that may
+    /// never happen. `LAST_DDL_TIME` gives the statement's SCN only to within a few seconds. After
+    /// an operator moves the offset forward, the statement may therefore lie in the skipped redo.
     pub(super) fn adopt_layout(&mut self, table: &TableName) -> Result<(), Stopped> {
         let Some((layout, _)) = self.pending_layouts.remove(table) else { return Ok(()) };
         let resume = Cursor { scn: self.miner.cursor().scn, marks: Marks::None };
@@ -122,8 +123,8 @@ impl<O: RecordOutput> Engine<O> {
         self.begin_layout(layout, LastDdl::LongAgo, &resume, &position)
     }
 
-    /// Switches tables to their layouts from the data dictionary once mining has reached the SCN by
-    /// which their DDL statements should have appeared.
+    /// Stops waiting for DDL statements that should have appeared in the redo by now. Each affected
+    /// table switches to the definition that was read from the data dictionary.
     pub(super) fn adopt_overdue_layouts(&mut self) -> Result<(), Stopped> {
         let overdue =
             self.pending_layouts.iter().filter(|(_, (_, due))| *due <= self.miner.cursor().scn);
@@ -176,8 +177,9 @@ impl<O: RecordOutput> Engine<O> {
         self.apply_ddl(row, &table, &class, sql)
     }
 
-    /// Handles a table that appears under a new name with existing rows. No redo under that name
-    /// describes those rows, so it may need a snapshot.
+    /// Handles a table that already has rows when it appears under a new name, as after a rename.
+    /// The table may need a snapshot, because the redo has no inserts for those rows under the new
+    /// name.
     fn joins_with_rows(
         &mut self,
         row: &RedoRow,
@@ -278,9 +280,10 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Handles a table version in which consumers cannot tell which values belong to which column
-    /// (rule R7). Queues a snapshot of the table if the settings allow one, and otherwise logs a
-    /// warning.
+    /// Handles a schema change after which consumers cannot reliably match the new columns to the
+    /// old ones (rule R7).
+    ///
+    /// Queues a snapshot of the table if the settings allow one, and otherwise logs a warning.
     fn repair_unproven(&mut self, row: &RedoRow, version: &LayoutVersion) -> Result<(), Stopped> {
         if !version.identity.is_unproven || self.was_acknowledged(row)? {
             return Ok(());
@@ -399,7 +402,7 @@ fn unproven(table: &TableName) -> String {
     )
 }
 
-/// Returns the table that a row names.
+/// Returns the name of the table that a redo row refers to, if the row has one.
 fn named(row: &RedoRow) -> Option<TableName> {
     Some(TableName { pdb: row.pdb.clone(), owner: row.owner.clone()?, table: row.table.clone()? })
 }

@@ -128,8 +128,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
-    /// Stops the requested snapshots of these tables. As in Debezium, the initial snapshot
-    /// continues, because consumers rely on it.
+    /// Stops the snapshots of these tables that were requested by a signal. As in Debezium, the
+    /// initial snapshot is not stopped, because consumers rely on it.
     fn stop_requested(&mut self, id: &str, tables: &Patterns) {
         let all = self.captured().map(|it| &it.table);
         let stopped: Vec<String> = all

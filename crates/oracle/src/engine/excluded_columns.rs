@@ -17,8 +17,8 @@ use crate::{Change, Image, LobColumn, LobValue, OracleError, TableName};
 /// either, so it causes an error if its transaction commits.
 const WITHHELD: &str = "(withheld)";
 
-/// The captured columns by name. A column has a hash function if only the hash of its values may be
-/// kept.
+/// Maps each captured column's name to an optional hash function. If there is a hash function, the
+/// column's values must be hashed before they are buffered.
 type Captured = HashMap<String, Option<Hash>>;
 
 /// Removes or hashes the values of excluded and masked columns in redo SQL.

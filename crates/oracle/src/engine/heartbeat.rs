@@ -6,8 +6,8 @@ use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Heartbeat, HeartbeatReason};
 
-/// Interval at which the engine offers its current position to be stored as the offset while it
-/// delivers no records (rule P1).
+/// Interval at which an idle engine reports its current position to the worker, so that the stored
+/// offset advances without records (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<O: RecordOutput> Engine<O> {

@@ -88,7 +88,7 @@ fn plan(
     index.plan(stored, now)
 }
 
-/// Passes each record of the topic to `take`, until `take` returns an error.
+/// Passes each record of the journal topic to `take`. Stops at the first error that `take` returns.
 fn each(
     topic: &dyn JournalTopic,
     mut take: impl FnMut(u64, JournalRecord) -> Result<(), OracleError> + Send,

@@ -27,9 +27,10 @@ impl<O: RecordOutput> Engine<O> {
         due.into_iter().try_for_each(|key| self.write_to_journal(key, now))
     }
 
-    /// Writes a transaction's new chunks to the journal topic. All of these records carry the
-    /// position from before this call, so that no position relies on a chunk that is not yet
-    /// stored.
+    /// Writes the new changes of an open transaction to the journal topic, as one or more records.
+    ///
+    /// These records carry the source position from before this call. A stored position therefore
+    /// never depends on a journal record that is not yet written.
     fn write_to_journal(&mut self, key: TransactionKey, now: Instant) -> Result<(), Stopped> {
         let has_room = self.journal.contains(key) || self.journal.len() < MOST_JOURNALED;
         if !has_room || self.missing(key).is_some() {
@@ -65,8 +66,10 @@ impl<O: RecordOutput> Engine<O> {
         listed.filter(|_| !self.journal.contains(key)).copied()
     }
 
-    /// Fails if a committing transaction has lost its journaled changes. This cannot be checked at
-    /// startup, because the chunks of an ended transaction are legitimately gone.
+    /// Fails if a transaction commits but the changes that it had in the journal topic are missing.
+    ///
+    /// This cannot be checked at startup, because the journal records of a finished transaction are
+    /// deleted in normal operation.
     pub(super) fn check_journal(&self, commit: &CommitPoint) -> Result<(), OracleError> {
         let missing = self.missing(commit.key).filter(|first| first.scn <= commit.at.scn);
         let Some(first) = rule!("journal.missing", missing => None) else { return Ok(()) };

@@ -1,5 +1,5 @@
-//! Reads large objects that the redo lacks from their table, as of the commit
-//! (`cdc.lob.mode=reselect`).
+//! Queries the source table for large object values that are missing from the redo
+//! (`cdc.lob.mode=reselect`). The query reads the table as of the commit SCN.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,5 @@
-//! Reads the rows that write large objects, XML documents and extended strings, for the assembler.
+//! Parses the redo rows that write large objects, XML documents and extended strings.
+//! `LobAssembler` then joins the parsed pieces into row changes.
 
 use std::borrow::Cow;
 
@@ -27,14 +28,13 @@ impl<O: RecordOutput> Engine<O> {
             && self.has_column(change, ColumnLayout::has_pieces)
     }
 
-    /// Returns true if the table of a change has a column that passes the test.
     pub(super) fn has_column(&self, change: &Change, test: fn(&ColumnLayout) -> bool) -> bool {
         let version = self.layouts.numbered(&change.table, change.table_version);
         version.is_ok_and(|version| version.columns.iter().any(test))
     }
 
-    /// Processes a row of a table with large objects. An unparsable row is buffered unchanged, and
-    /// causes an error if it commits.
+    /// Processes a row change on a table that has large object columns. If the redo SQL cannot be
+    /// parsed, the change is buffered as it is and causes an error when its transaction commits.
     pub(super) fn row_piece(&mut self, key: TransactionKey, change: Change) -> Result<(), Stopped> {
         let quoting = self.settings.output.quoting;
         let version = self.layouts.numbered(&change.table, change.table_version)?;
@@ -169,8 +169,8 @@ fn read_piece(
     })
 }
 
-/// Converts a PL/SQL block that selects a large object's locator into an UPDATE of the same row.
-/// The new values are in the change's large objects, not in this SQL.
+/// Builds an UPDATE statement from a PL/SQL block that selects a large object's locator. The UPDATE
+/// only identifies the table row; the new large object values are stored separately in the change.
 fn as_update(block: &str) -> Option<String> {
     let block = read_lob(block).ok()?;
     let WrittenRow { owner, table, before, row_id } = block.row?;

@@ -99,7 +99,7 @@ pub enum Stopped {
 /// The outcome of one iteration of the engine's loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Turn {
-    /// The engine made progress, and more redo may be available.
+    /// The engine read some redo or made other progress, and more redo may be available.
     Moved,
     /// No redo is available or readable now. The caller should pause briefly.
     Idle,
@@ -108,7 +108,7 @@ pub enum Turn {
 /// The engine's progress, for status reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineProgress {
-    /// First SCN that was not read.
+    /// The first SCN whose redo has not been mined yet.
     pub mined_to: Scn,
     /// The lowest SCN from which a restart reads, once the delivered records are acknowledged.
     pub resume: Scn,
@@ -128,7 +128,8 @@ pub struct EngineProgress {
     pub snapshot: Option<String>,
     /// Problems that do not stop the task.
     pub warnings: Vec<String>,
-    /// The tables of which consumers have wrong rows until an operator requests a snapshot.
+    /// The tables whose rows were changed by DDL without change records. Consumers have outdated
+    /// rows for these tables until a snapshot is taken.
     pub(crate) stale_tables: Vec<StaleTable>,
 }
 
@@ -147,14 +148,15 @@ pub struct Engine<O> {
     orphans: OrphanWatch,
     journal: Journal,
     snapshots: snapshot_reader::Snapshots,
-    /// A table that the data dictionary already shows as altered, and the SCN before which the DDL
-    /// statement must appear in the redo.
+    /// A table whose DDL statement the engine expects to find in the redo, because the data
+    /// dictionary already shows the table as altered. The statement must appear before the given
+    /// SCN.
     awaited_ddl: Option<(Arc<TableName>, Scn)>,
     /// Table definitions from the data dictionary that differ from the version in use. Each is
     /// paired with the SCN by which the corresponding DDL statement must appear in the redo.
     pending_layouts: BTreeMap<TableName, (crate::TableLayout, Scn)>,
     progress: Progress,
-    /// The last position known to be stored.
+    /// The most recent source position that the worker has confirmed as stored.
     stored: Position,
     delivery: Delivery,
     outlet: O,
@@ -168,8 +170,8 @@ pub struct Engine<O> {
     /// Warnings about captured tables and settings, keyed by the subject of the warning.
     warnings: BTreeMap<String, String>,
     put: LastPut,
-    /// Time at which the engine last delivered a record or, while idle, offered a position for
-    /// storage.
+    /// Time of the engine's last output, which is either a record or a report of its position while
+    /// idle.
     said: Instant,
     backoff: Backoff,
     /// Time at which the database became unreachable. `None` while it is reachable.
@@ -182,8 +184,8 @@ pub struct Engine<O> {
 /// Approximate number of records passed to the `RecordOutput` in one batch.
 pub(crate) const BATCH: usize = 256;
 
-/// Value size in bytes above which a record ends its batch, so that batches are also bounded in
-/// bytes.
+/// Size in bytes above which a record's value counts as large. A batch is sent as soon as it
+/// contains a large value, which limits the batch's memory use.
 const LARGE: usize = 8 << 10;
 
 /// A type-erased source position, as carried by records.
@@ -232,11 +234,12 @@ impl<O: RecordOutput> Engine<O> {
         Ok(turn)
     }
 
-    /// Returns true if more work is known to be waiting, so that the engine's loop should continue
+    /// Returns true if the engine knows of more work to do, so that its loop should continue
     /// without a pause.
     ///
-    /// [`Turn::Moved`] alone does not show that: the SCN advances with every query of `CURRENT_SCN` and
-    /// with changes to uncaptured tables, so a real database always has a new range to mine.
+    /// [`Turn::Moved`] is not a sufficient sign of more work. A real database always has a new SCN
+    /// range to mine, because every query of `CURRENT_SCN` and every change to an uncaptured table
+    /// advances the SCN.
     pub(crate) fn has_backlog(&self) -> bool {
         !self.miner.is_caught_up() || self.is_reading_chunks()
     }
@@ -263,7 +266,7 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Returns an SCN that is above that of every commit so far.
+    /// Returns an SCN that is higher than the SCN of every commit in the database so far.
     pub(crate) fn redo_end(&mut self) -> Result<Scn, Stopped> {
         let scn = self.ask(|session| session.current_scn())?;
         // On a primary, the query itself advances the SCN.
@@ -339,8 +342,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Returns, per thread, the earliest redo that unfinished transactions still need. The position
-    /// must not pass it.
+    /// Returns, for each redo thread, the earliest redo position that an unfinished transaction
+    /// still needs. A restart must resume at or before these positions.
     fn open_work(&self) -> OpenBounds {
         let large =
             self.lobs.open().map(|(_, at)| at).take(rule!("resume.lob_held", usize::MAX => 0));
@@ -348,7 +351,8 @@ impl<O: RecordOutput> Engine<O> {
         self.buffer.open_bounds().chain(large).chain(ended).collect()
     }
 
-    /// Returns the position for a record that belongs to no source transaction.
+    /// Returns the source position to attach to a record that is not part of a database
+    /// transaction, such as a heartbeat.
     fn safe(&mut self) -> RecordPosition {
         let open = rule!("heartbeat.open_work", self.open_work() => OpenBounds::default());
         self.progress.safe(&open, self.miner.cursor())
@@ -378,8 +382,8 @@ fn put<O: RecordOutput>(
     outlet.put(records)
 }
 
-/// Returns the keys of open transactions, including those whose only change still waits for its
-/// large objects.
+/// Returns the keys of all open transactions. This includes transactions that are not buffered yet
+/// because their first change is still being assembled from large object pieces.
 fn open_keys<'a>(
     buffer: &'a Buffer,
     lobs: &'a LobAssembler,

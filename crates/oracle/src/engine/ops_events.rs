@@ -22,8 +22,10 @@ impl<O: RecordOutput> Engine<O> {
         self.report(self.delivery.ops(event, resume, position, now_ms()));
     }
 
-    /// Emits an internal record, such as an ops event. Its position covers every commit so far, so
-    /// the record is deferred while a transaction is only partly delivered.
+    /// Emits an internal record, such as an operational event.
+    ///
+    /// The record is held back while a transaction is only partly delivered. Its source position
+    /// would otherwise mark that whole transaction as delivered.
     pub(super) fn report(&mut self, record: SourceRecord) {
         self.deferred.as_mut().unwrap_or(&mut self.records).push(record);
     }

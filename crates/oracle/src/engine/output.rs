@@ -14,13 +14,14 @@ pub struct Closed;
 /// The destination that receives the engine's records in order. It blocks when full, so that the
 /// engine does not produce records faster than they are stored.
 pub trait RecordOutput {
-    /// Drains `records`, starting with the first.
+    /// Sends all of `records` to this output in order, and removes them from the vector.
     ///
     /// # Errors
     /// Returns [`Closed`] if the task has stopped.
     fn put(&mut self, records: &mut Vec<SourceRecord>) -> Result<(), Closed>;
 
-    /// Offers a position that may be stored once all earlier records are acknowledged.
+    /// Reports the engine's position while it has no records to send. The position may be stored as
+    /// the offset once all earlier records are acknowledged.
     ///
     /// # Errors
     /// Returns [`Closed`] if the task has stopped.

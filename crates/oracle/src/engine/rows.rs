@@ -1,4 +1,4 @@
-//! Applies the rows of a staged step in redo order.
+//! Processes the redo rows that one LogMiner query returned, in redo order.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -104,12 +104,12 @@ impl<O: RecordOutput> Engine<O> {
         self.hold(key, change)
     }
 
-    /// Returns true if a redo row without SQL is part of the preceding change to the same table
+    /// Returns true if a redo row without SQL belongs to the preceding change of the same table
     /// row.
     ///
-    /// This is the case if the redo row is in the same redo record as that change, or ends a
-    /// statement on an XML column. Any other row without SQL may hide a change, and causes an error
-    /// if its transaction commits.
+    /// It belongs to that change if both are in the same redo record, or if it marks the end of a
+    /// statement on an XML column. Any other redo row without SQL may represent a change that
+    /// cannot be decoded, so it causes an error when its transaction commits.
     fn absorb(&mut self, key: TransactionKey, change: &Change) -> Result<bool, Stopped> {
         let Change { at, table, row_id, .. } = change;
         let record = |at: RedoPoint| at.address.map(|address| RedoAddress { ssn: 0, ..address });
@@ -134,7 +134,8 @@ impl<O: RecordOutput> Engine<O> {
         Ok(self.buffer.add(key, change, Instant::now())?)
     }
 
-    /// Converts a row to a change, under the table version that applies at the row's position.
+    /// Converts a redo row into a `Change`, using the table definition that was valid when the row
+    /// was written.
     pub(super) fn changed(
         &self,
         row: RedoRow,
@@ -159,8 +160,8 @@ impl<O: RecordOutput> Engine<O> {
         })
     }
 
-    /// Returns true if a row was written before a later DDL on its table. That includes rows of
-    /// objects that no longer exist.
+    /// Returns true if a DDL statement changed the table after this redo row was written. Also
+    /// returns true if the row's database object no longer exists.
     fn is_lagging(&self, row: &RedoRow, table: &TableName) -> bool {
         self.lagging.contains(table) || !self.miner.objects().holds(row.object)
     }

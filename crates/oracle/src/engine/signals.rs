@@ -19,7 +19,8 @@ type Outcome = Result<String, Refusal>;
 /// The read position in a signal topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SignalTopic {
-    /// The topic's ID. `None` until the task has read it.
+    /// The unique ID of the signal topic, which reveals whether the topic was recreated. `None`
+    /// until the task has read the ID.
     pub(crate) id: Option<String>,
     /// The offset of the last record that was handled.
     pub(crate) handled: Option<u64>,
@@ -106,8 +107,9 @@ impl<O: RecordOutput> Engine<O> {
 
     /// Requests a snapshot of the named tables.
     ///
-    /// If another snapshot is running, a request without a predicate is queued instead of rejected.
-    /// An operator who skipped missing redo relies on that snapshot being taken.
+    /// If another snapshot is running, a request without a row filter is queued instead of
+    /// rejected. The request must not be lost, because an operator may need it to recover changes
+    /// from missing redo.
     fn ask_for(&mut self, names: &[String], predicate: Option<String>) -> Result<Outcome, Stopped> {
         let tables: Vec<_> = match names.iter().map(|name| self.captured_as(name)).collect() {
             Ok(tables) => tables,
@@ -143,8 +145,11 @@ impl<O: RecordOutput> Engine<O> {
         found.ok_or_else(|| Refusal::Invalid(format!("table {name} is not captured")))
     }
 
-    /// Tests a snapshot's SQL predicate and returns the database's error, if any. An invalid
-    /// predicate must be caught here, because it would stop the task once it is in the offset.
+    /// Runs a snapshot's SQL row filter against the table, and returns the database's error, if
+    /// any.
+    ///
+    /// An invalid filter must be rejected before it is stored in the offset, where it would stop
+    /// the task.
     fn fault_of(&mut self, table: &TableName, predicate: &str) -> Result<Option<String>, Stopped> {
         let never = format!("1 = 0 AND ({predicate})");
         let rows = TableRows::Meeting(&never);

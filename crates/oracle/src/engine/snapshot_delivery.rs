@@ -1,4 +1,5 @@
-//! Delivers snapshot chunks once the redo has been read up to their SCN.
+//! Delivers the rows that a snapshot has read. Each chunk of rows is held back until the redo has
+//! been mined up to the SCN at which the chunk was read.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::TableName;
 use crate::delivery::{OpsEvent, OpsKind, SnapshotRow, SnapshotTable};
 use crate::position::Position;
 
-/// The position after a snapshot row.
+/// The source position of a snapshot record, which marks the snapshot as delivered up to and
+/// including that row.
 #[derive(Debug)]
 struct AfterRow(Arc<Position>, RowProgress);
 
@@ -26,8 +28,8 @@ impl highwater_connector::Position for AfterRow {
 }
 
 impl<O: RecordOutput> Engine<O> {
-    /// Delivers the snapshot chunks whose SCN mining has reached, and returns true if there were
-    /// any. In snapshot-only mode, chunks do not wait for mining.
+    /// Delivers each snapshot chunk whose read SCN has been reached by mining, and returns true if
+    /// any chunk was delivered. In snapshot-only mode, chunks are delivered immediately.
     pub(super) fn join_chunks(&mut self) -> Result<bool, Stopped> {
         let is_streaming = self.settings.snapshot.mode != SnapshotMode::Only;
         let reached = is_streaming.then_some(self.miner.cursor().scn);

@@ -32,7 +32,8 @@ pub(super) type Chunk = highwater_cdc::snapshot::Chunk<Scn, ChunkLayout, TableRo
 pub(super) type Snapshots = SnapshotEngine<Scn, ChunkLayout, TableRow>;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Reads the next snapshot chunk if one is wanted, or several chunks if their tables are small.
+    /// Reads the next chunk of snapshot rows, if a snapshot needs one. May read several chunks if
+    /// the tables are small.
     pub(super) fn read_chunks(&mut self) -> Result<(), Stopped> {
         self.begin_pending();
         if !self.snapshots.is_active() || self.lost.is_some() {
@@ -59,7 +60,7 @@ impl<O: RecordOutput> Engine<O> {
         self.snapshots.next_table(snapshot, tables).cloned()
     }
 
-    /// Returns the current versions of the tables captured at the cursor, ordered by name.
+    /// Returns the current definition of each captured table, ordered by table name.
     pub(super) fn captured(&self) -> impl Iterator<Item = &Arc<LayoutVersion>> {
         self.layouts.all_current().filter(|version| self.settings.tables.captures(&version.table))
     }
@@ -200,8 +201,8 @@ impl<O: RecordOutput> Engine<O> {
         }
     }
 
-    /// Returns true if mining may still reach the DDL statement that explains why a table's
-    /// definition in the data dictionary differs from the layout in use.
+    /// Returns true if the DDL statement that altered a table may still be ahead in the redo. Used
+    /// when the table's definition in the data dictionary differs from the definition in use.
     fn awaits_ddl(&mut self, table: &TableName, until: Scn) -> bool {
         let awaited = &mut self.awaited_ddl;
         awaited.take_if(|(other, _)| **other != *table);

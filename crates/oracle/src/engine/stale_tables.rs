@@ -1,5 +1,5 @@
-//! Remembers the tables whose rows DDL has changed without redo rows, until a whole snapshot repairs
-//! them (rule R7).
+//! Tracks stale tables: tables whose rows a DDL statement changed without producing change records.
+//! A table stays stale until a full snapshot delivers its rows again (rule R7).
 
 use std::collections::BTreeMap;
 
@@ -12,16 +12,17 @@ use crate::TableName;
 use crate::schema::ddl_class::exchanges_with;
 use crate::schema::{Ddl, Effect, LayoutVersion, silent_change};
 
-/// The reason that the status gives for every stale table. The log has the details, because the
-/// offset must stay small.
+/// The explanation shown in the connector status for every stale table. The specific cause is only
+/// logged, because storing it would enlarge the offset.
 const REASON: &str = "a DDL statement has changed or removed rows without change records";
 
-/// The names of the stale tables. The value is true once a whole snapshot of the table has begun.
-/// Its JSON is a stored format.
+/// The tables that need a snapshot because DDL changed their rows without change records. The value
+/// is true once a full snapshot of the table has begun. This map is stored in the offset as JSON.
 type Marks = BTreeMap<String, bool>;
 
 impl<O: RecordOutput> Engine<O> {
-    /// Updates the stale tables after a DDL statement. `before` is the table's version before it.
+    /// Updates the list of stale tables, whose rows DDL has changed without change records.
+    /// `before` is the table's definition before the statement `ddl`.
     pub(super) fn follow_staleness(
         &mut self,
         ddl: &Ddl<'_>,
@@ -70,7 +71,8 @@ impl<O: RecordOutput> Engine<O> {
         });
     }
 
-    /// Clears a table's mark at the last chunk of an unfiltered snapshot that began after the mark.
+    /// Removes a table from the list of stale tables when `chunk` completes a full snapshot of it.
+    /// The snapshot must have no row filter, and must have begun after the table became stale.
     pub(super) fn repair_with(&mut self, chunk: &Chunk) {
         self.change_marks(|marks| {
             let Some(has_begun) = marks.get_mut(&chunk.table) else { return };
@@ -81,7 +83,8 @@ impl<O: RecordOutput> Engine<O> {
         });
     }
 
-    /// Returns the captured stale tables for which no snapshot is waiting or running.
+    /// Returns the captured tables that need a snapshot because DDL changed their rows without
+    /// change records. Tables whose snapshot is already queued or running are omitted.
     pub(super) fn stale_tables(&self) -> Vec<StaleTable> {
         let marks = self.marks();
         if marks.is_empty() {

@@ -133,13 +133,14 @@ impl<O: RecordOutput> Engine<O> {
         Ok(engine)
     }
 
-    /// Returns the starting position. Call it before the engine reads any redo.
+    /// Returns the position at which the engine starts. Call this before the engine reads any redo.
     ///
-    /// On a first start, the position must be stored before mining begins. Otherwise a restart
-    /// would be a first start again and lose the changes in between.
+    /// On a connector's first start, the caller must store this position before mining begins.
+    /// Otherwise a restart would choose a later starting point and lose the changes in between.
     ///
-    /// The position has the previous run's journal generation. Storing it therefore does not make
-    /// leftover chunks in the journal topic valid.
+    /// The position keeps the previous run's journal generation (its run number). Storing the
+    /// position therefore does not validate unacknowledged records that remain in the journal
+    /// topic.
     pub fn position(&self) -> SourceOffset {
         self.stored.write()
     }

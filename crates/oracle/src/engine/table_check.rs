@@ -15,8 +15,10 @@ use crate::{
     TableRows,
 };
 
-/// Returns true if LogMiner ignores a table that has this name, or a column with it (Oracle Database
-/// Utilities, "Unsupported Data Types and Table Storage Attributes").
+/// Returns true if a table or column name is too long for LogMiner, which ignores the whole table
+/// in that case.
+///
+/// See Oracle Database Utilities, "Unsupported Data Types and Table Storage Attributes".
 pub fn is_too_long_for_logminer(name: &str) -> bool {
     name.chars().count() > 30
 }
@@ -39,10 +41,11 @@ struct Defect {
 }
 
 impl<O: RecordOutput> Engine<O> {
-    /// Checks that every captured table can be captured correctly.
+    /// Checks that every selected table can be captured correctly.
     ///
-    /// `described` lists the tables that an earlier run already captured. A defect in their redo
-    /// only causes a warning, so that a stored configuration still starts (rule U5).
+    /// `described` lists the tables that an earlier run already captured. For those tables, a
+    /// problem with their redo only causes a warning, so that an existing connector still starts
+    /// (rule U5).
     pub(super) fn check_tables(&mut self, described: &BTreeSet<TableName>) -> Result<(), Stopped> {
         for version in Vec::from_iter(self.captured().cloned()) {
             self.check_redo(&version, described.contains(&version.table))?;

@@ -9,19 +9,19 @@ use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 /// that row has not been applied yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Unread {
-    /// Every redo thread. Used when the position has a single redo address that names no thread.
+    /// The row at the cursor's address is unread in every redo thread. Used when the stored
+    /// position has a single redo address without a thread number.
     Any,
     /// The listed threads, in each of which the row at the cursor's redo address has not been
     /// applied yet.
     Threads(BTreeSet<RedoThread>),
 }
 
-/// The miner's cursor, and the redo threads in which the row at the cursor has not been applied
-/// yet.
+/// Tracks how far the redo has been read in each redo thread.
 ///
-/// For each thread, the cursor records the redo address that reading has reached (the mark). After
-/// a restart, the row at that address must be read again. The row may arrive several mining steps
-/// later, so queries include the address until a row of the thread has been applied.
+/// The cursor stores one redo address per thread. After a restart, the row at exactly that address
+/// must be read again, but it may arrive only several queries later. Queries therefore include that
+/// address until a row of the thread has been applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Advance {
     cursor: Cursor,
@@ -107,8 +107,8 @@ impl Advance {
         self.raise(at.thread, address);
     }
 
-    /// Skips a row that precedes the start of reading. The cursor's redo address moves just past
-    /// the row, because a restart would read a row at exactly that address.
+    /// Skips a redo row that lies before the point where capture starts. The cursor moves just past
+    /// the row's address, so that a restart does not read the row.
     pub fn pass(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         self.raise(at.thread, RedoAddress { ssn: address.ssn.saturating_add(1), ..address });
@@ -145,10 +145,10 @@ impl Advance {
         }
     }
 
-    /// Advances the cursor's redo address in a thread to the start of the log with this sequence
-    /// number. No row has that address.
+    /// Moves a redo thread's cursor forward to the start of the log with this sequence number.
     ///
-    /// If the cursor is already further ahead, an unread row at the cursor's address is still read.
+    /// Has no effect on a cursor that is already further ahead. In particular, an unread row at
+    /// that cursor's address is still read.
     fn mark_log(&mut self, thread: RedoThread, sequence: u64) {
         let start = RedoAddress::start_of_log(sequence);
         let is_unread = self.unread == Unread::Any;

@@ -5,11 +5,13 @@ use crate::schema::{DdlClass, classify, refreshes_objects};
 /// The scope of the changes that a DDL statement may make.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DdlReach {
-    /// The statement changes neither the set of objects nor any table's columns.
+    /// The DDL statement does not create, drop or rename a table or partition, and does not change
+    /// any table's columns.
     Nothing,
     /// The statement may change the columns or keys of the table it names.
     Layout,
-    /// The statement may change the mapping of objects to tables.
+    /// The DDL statement may change which Oracle object IDs belong to which table, for example by
+    /// creating a table or a partition.
     Objects,
 }
 

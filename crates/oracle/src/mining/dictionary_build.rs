@@ -1,4 +1,5 @@
-//! Selects a dictionary in the redo logs for a step that the online catalog cannot decode.
+//! Finds a copy of the data dictionary in the redo logs. LogMiner needs such a copy for redo that
+//! the current dictionary can no longer decode.
 
 use highwater_connector::CONNECTOR_NAME;
 
@@ -10,11 +11,11 @@ use super::logs::inventory::{self, InventoryRequest};
 use super::logs::plan::Plan;
 use super::settings::CaptureMode;
 
-/// Returns the logs needed to mine an SCN range (a step) with a dictionary from the redo. `listed`
-/// contains every log in the catalog.
+/// Returns the logs that LogMiner needs to decode an SCN range with a data dictionary stored in the
+/// redo.
 ///
-/// The result runs from the newest dictionary build that completed before the step to the end of
-/// the step.
+/// The result starts at the newest dictionary that was completely written before the range, and
+/// extends to the end of the range. `listed` contains every log that the database lists.
 ///
 /// # Errors
 /// Fails with CDC-6001 if there is no such build, or a log between the build and the step's end is
@@ -117,7 +118,6 @@ mod tests {
         (1..=6).map(log).collect()
     }
 
-    /// Returns the plan of a mining step that reads log 6.
     fn plan() -> Plan {
         Plan { until: Scn(155), mined_until: Scn(160), start: Scn(150), logs: Vec::new() }
     }

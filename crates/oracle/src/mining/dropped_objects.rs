@@ -1,11 +1,12 @@
-//! Decides from DDL statements whether an object that no longer exists can have belonged to a captured table.
+//! Decides whether redo rows of a dropped database object may belong to a captured table.
 //!
-//! LogMiner's online catalog has no name for the rows of a dropped object. An object leaves a captured table
-//! only through a DDL statement, which follows its rows in the redo. If the redo up to the last dictionary
-//! lookup has no such statement, the rows belong to a table that is not captured.
+//! LogMiner gives no table name for such rows. However, removing an object from a captured table
+//! takes a DDL statement, which appears later in the redo than the object's rows. This module
+//! examines the DDL statements up to the last dictionary lookup. If none of them removes an object
+//! from a captured table, the rows can be ignored.
 //!
-//! The exception is `DBMS_REDEFINITION`, which swaps the names of two tables without such a statement. Any sign of
-//! a swap therefore leaves the question open.
+//! `DBMS_REDEFINITION` is an exception, because it swaps the names of two tables without such a
+//! statement. After any sign of a swap, the rows are treated as possibly captured.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -29,8 +30,8 @@ pub(super) struct DroppedObjects {
     /// The objects that the scanned DDL statements name. The value is true if any statement on the
     /// object concerns a captured table.
     named: BTreeMap<ObjectId, bool>,
-    /// Containers in which an object that is now captured was created under the name of an
-    /// uncaptured table.
+    /// The IDs of containers in which two tables may have swapped names. The sign of a swap is that
+    /// a captured table's object was created under the name of an uncaptured table.
     swapped: BTreeSet<u32>,
     /// Captured tables that the data dictionary shows as altered, although no scanned DDL statement
     /// names them. The value is the SCN range in which the table was altered.
@@ -80,7 +81,8 @@ impl DroppedObjects {
         }
     }
 
-    /// Returns true if the scanned statements show that a row's object was not part of a captured table.
+    /// Returns true if the DDL statements scanned so far prove that a redo row's dropped object did
+    /// not belong to a captured table.
     pub(super) fn is_foreign(&self, row: &RedoRow) -> bool {
         let is_later = |(table, range): (&TableName, &RangeInclusive<Scn>)| {
             table.pdb == row.pdb && *range.end() >= row.at.scn
@@ -103,8 +105,8 @@ fn drops_tables(sql: &str) -> bool {
         && rest.next().is_some_and(|kind| kind.is_any(&["USER", "TABLESPACE", "CLUSTER"]))
 }
 
-/// Returns true if a partition DDL may change object numbers. Adding or truncating a partition
-/// keeps them all.
+/// Returns true if a DDL statement on partitions may replace or remove existing object IDs. Adding
+/// or truncating a partition does not.
 fn replaces_partitions(sql: &str) -> bool {
     words(sql)
         .any(|word| word.is_any(&["DROP", "MERGE", "SPLIT", "EXCHANGE", "COALESCE", "MODIFY"]))

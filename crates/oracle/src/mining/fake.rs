@@ -1,5 +1,7 @@
-//! A small fake database for tests. Its redo threads write, switch and archive logs. Its LogMiner
-//! hides every row outside the requested range, which is the worst case.
+//! A fake Oracle database for tests, whose redo threads write, switch and archive logs.
+//!
+//! Its LogMiner returns no row outside the requested SCN range. That is the most difficult behavior
+//! for the miner to handle.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -12,7 +14,7 @@ use crate::session::{
 };
 use crate::{RedoAddress, RedoPoint, RedoThread, Scn, TableLayout, TableName, TransactionKey, Xid};
 
-/// The one captured object.
+/// The ID of the only database object that the tests capture.
 pub(crate) const OBJECT: ObjectId = ObjectId { container: 0, number: 77 };
 
 pub(crate) fn transaction(number: u32) -> TransactionKey {
@@ -57,14 +59,12 @@ pub(crate) fn error(ora: u32, class: ErrorClass) -> SessionError {
     SessionError { ora: Some(ora), class, message: format!("ORA-{ora:05}: told to fail") }
 }
 
-/// A record of a log.
 #[derive(Clone, Debug)]
 struct Record {
     sequence: u64,
     row: RedoRow,
 }
 
-/// A redo thread.
 #[derive(Clone, Debug)]
 struct Lane {
     state: ThreadState,
@@ -347,8 +347,8 @@ impl Session for Fake {
 /// The rows of a thread that are visible to LogMiner.
 struct Reading<'a> {
     records: VecDeque<&'a RedoRow>,
-    /// The highest SCN among this thread's rows so far. The rows of several threads are merged in
-    /// the order of this SCN.
+    /// The highest SCN among the rows read from this redo thread so far. The fake LogMiner uses
+    /// this SCN to interleave the rows of several threads.
     running: u64,
 }
 

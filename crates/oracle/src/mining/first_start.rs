@@ -16,23 +16,24 @@ use super::start_floor::StartFloor;
 pub struct FirstStart {
     /// The cursor at which mining begins.
     pub cursor: Cursor,
-    /// The SCN from which commits are captured, and the transactions that were open at that SCN.
-    /// The earlier rows of these transactions are captured too. `None` if mining begins at that
-    /// SCN.
+    /// The SCN from which commits are captured, with the transactions that were open at that SCN.
+    /// Mining starts earlier to read those transactions completely. `None` if mining starts at that
+    /// same SCN.
     pub floor: Option<StartFloor>,
 }
 
 impl FirstStart {
-    /// Chooses the starting point. Reads the current SCN, lists the open transactions, and reads
-    /// the SCN again. The second SCN, or `cdc.start.scn`, is the floor: the first SCN whose commits
-    /// are captured.
+    /// Chooses where capture starts when no offset is stored.
     ///
-    /// A transaction that is open at the floor either was listed or began after the first SCN.
-    /// Mining begins at the oldest of them. Every open transaction counts, because its tables are
-    /// unknown until its rows are read.
+    /// Reads the current SCN, lists the open transactions, and reads the SCN again. Commits are
+    /// captured from the second SCN on, or from `cdc.start.scn` if that is set.
     ///
-    /// A standby lists no transactions, because they are open on the primary. One that is open at
-    /// the floor is delivered without its earlier changes.
+    /// A transaction that is open at the second SCN either is in the list or began after the first
+    /// SCN. Mining begins early enough to cover both cases. All open transactions are considered,
+    /// because their tables are unknown until their rows are read.
+    ///
+    /// A standby cannot list the transactions that are open on the primary. On a standby, such a
+    /// transaction is delivered without its earlier changes.
     ///
     /// # Errors
     /// Fails with CDC-5001 if `cdc.start.scn` is ahead of the database, with CDC-2002 if redo back

@@ -24,7 +24,8 @@ pub(super) fn is_lagging(row: &RedoRow) -> bool {
     !row.is_undo && row.status == NOT_EXECUTABLE && is_generic()
 }
 
-/// Returns true if a quoted name of the form `COL n` appears outside a literal.
+/// Returns true if redo SQL contains a generic column name such as `"COL 1"` outside its string
+/// literals.
 fn names_places(sql: &str) -> bool {
     // Every second part is inside a literal and is skipped. A doubled quote only closes and reopens
     // the literal.

@@ -35,14 +35,15 @@ const RETRIES: u32 = 20;
 pub struct MiningFrom {
     /// The cursor up to which redo has already been read.
     pub cursor: Cursor,
-    /// The filter for rows that precede the start SCN of a first start.
+    /// Selects which rows below the connector's initial start SCN are kept. Those rows are mined
+    /// only to complete the transactions that were open at that SCN.
     pub floor: Option<StartFloor>,
     /// The database that the position belongs to; `None` at a first start.
     pub identity: Option<Identity>,
 }
 
-/// The keys of the transactions open in the buffer. They are used to find the transaction of a row
-/// whose transaction ID has an undo slot but no sequence.
+/// An iterator over the keys of the buffered open transactions. Some redo rows have an incomplete
+/// transaction ID, and are matched to one of these transactions by undo slot.
 pub type OpenKeys<'a> = &'a mut dyn Iterator<Item = TransactionKey>;
 
 /// Reads redo in steps, each of which is one LogMiner query over an SCN range. A step is read
@@ -63,20 +64,21 @@ pub struct Miner {
     /// Whether the session ran out of server memory and must be reopened; see
     /// [`ErrorClass::OutOfMemory`].
     is_exhausted: bool,
-    /// The DDL row that ended the previous mining step, if the captured objects must be looked up
-    /// again.
+    /// The DDL row at which the previous LogMiner query stopped. If set, the object IDs of the
+    /// captured tables must be looked up again.
     refresh: Option<RedoRow>,
-    /// The step that must be reread with a dictionary from the redo.
+    /// The logs and SCN range that must be mined again with a data dictionary stored in the redo,
+    /// because the current dictionary could not decode them.
     lagging: Option<Plan>,
-    /// The database objects whose table is unknown, in the mining step that must be reread with a
-    /// dictionary from the redo.
+    /// The IDs of objects for which LogMiner gave no table name. Their redo must be mined again
+    /// with a data dictionary stored in the redo.
     unnamed: BTreeSet<ObjectId>,
-    /// Whether the redo ahead of the cursor is being scanned for DDL statements, because no
-    /// dictionary gives the table of the objects in `unnamed`.
+    /// Whether the miner is scanning later redo for DDL statements. The scan determines whether the
+    /// dropped objects in `unnamed` belonged to a captured table.
     is_scanning: bool,
     /// Exclusive upper bound on the SCNs that mining may read.
     limit: Scn,
-    /// End of the readable redo when the last step was planned.
+    /// The SCN up to which redo was available when the last LogMiner query was planned.
     redo_end: Scn,
 }
 
@@ -316,8 +318,10 @@ impl Miner {
         Ok(step)
     }
 
-    /// Builds the LogMiner row query for a mining step. Rows without a redo address are selected by
-    /// SCN. Such rows that reach the log late are found in the logs that the step reads anyway.
+    /// Builds the row filter for one LogMiner query.
+    ///
+    /// Rows that have no redo address are selected by SCN. If such a row is written to the log
+    /// late, it is found in the logs that the query reads anyway.
     fn query(&self, plan: &Plan) -> RowQuery {
         RowQuery {
             marks: self.at.row_marks(),
@@ -342,8 +346,8 @@ impl Miner {
         }
     }
 
-    /// Returns the step's logs, without those of threads that are not mined. The cursor thus
-    /// records no address for such threads.
+    /// Returns the logs in `plan` that belong to captured redo threads. Other logs are omitted, so
+    /// that the cursor records no progress for their threads.
     fn own_logs(&self, plan: &Plan) -> Vec<RedoLog> {
         let only = self.only_thread();
         let is_own = |log: &&RedoLog| only.is_none_or(|only| only == log.thread);

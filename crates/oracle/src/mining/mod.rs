@@ -1,8 +1,8 @@
-//! Mining: selects the logs and the SCN range of a step, and returns each row once and complete.
+//! Reads redo through LogMiner, and returns each redo row exactly once with its complete SQL.
 //!
-//! The cursor holds the greatest applied redo byte address of each thread, called its mark. From
-//! each thread, a step takes all following rows in log order, up to the first row beyond the step's
-//! end.
+//! Redo is read in steps, each of which is one query over an SCN range. A cursor stores the last
+//! applied redo address of each redo thread. A step continues from those addresses in log order,
+//! and stops at the first row whose SCN is beyond its range.
 
 pub mod advance;
 pub mod ddl_reach;

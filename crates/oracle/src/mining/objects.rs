@@ -24,28 +24,30 @@ pub struct TableChanges {
     pub removed: Vec<TableName>,
 }
 
-/// The captured database objects, and the tables that they belong to.
+/// Maps Oracle object IDs (of tables, partitions and the like) to the captured tables that they
+/// belong to.
 ///
-/// The dictionary shows the present, while redo describes the past, so a table that is gone from
-/// the dictionary may still have unread rows. A captured object therefore keeps its table until the
-/// DDL that changes that table is mined. This is harmless, because object numbers are never reused.
+/// An object stays in the map until the DDL statement that removes it has been mined, even if the
+/// data dictionary no longer lists it. Its older redo may still be unread. Keeping it is harmless,
+/// because Oracle never reuses object IDs.
 ///
-/// An object that was created and dropped before the dictionary lookup is unknown. Its rows have no
-/// table name, like those of any dropped table. A dictionary in the redo identifies their table.
-/// Without one, the DDL statements ahead may show that the table is not captured.
+/// An object that was created and dropped before the dictionary lookup is not in the map, and its
+/// redo rows have no table name. Its table is then found with a dictionary stored in the redo. If
+/// there is none, later DDL statements may show that the table is not captured.
 #[derive(Clone, Debug, Default)]
 pub struct CapturedObjects {
     filter: TableFilter,
     tables: BTreeMap<ObjectId, Arc<TableName>>,
-    /// SCN of the last dictionary lookup. A row after this SCN cannot belong to an object that was
-    /// dropped before the lookup.
+    /// The SCN of the last lookup of object IDs in the data dictionary. An object with redo after
+    /// this SCN still existed at that lookup.
     asked: Scn,
     dropped: DroppedObjects,
     work_tables: BTreeSet<String>,
 }
 
 impl CapturedObjects {
-    /// Creates an empty set; see [`CapturedObjects::refresh`].
+    /// Creates an empty map of captured objects. Call [`CapturedObjects::refresh`] to fill it from
+    /// the data dictionary.
     pub const fn new(filter: TableFilter) -> Self {
         Self {
             filter,
@@ -65,13 +67,14 @@ impl CapturedObjects {
         self.asked = asked;
     }
 
-    /// Returns the first SCN from which all rows of captured tables belong to known objects.
+    /// Returns the SCN below which redo rows of unknown, dropped objects may belong to a captured
+    /// table. From this SCN on, the object IDs of all captured tables are known.
     pub const fn unnamed_until(&self) -> Scn {
         self.asked
     }
 
-    /// Returns true if a row may belong to a captured table, although its object is not in this set
-    /// and LogMiner gave it no table name.
+    /// Returns true if a redo row has an unknown object ID and no table name, but may still belong
+    /// to a captured table.
     pub fn is_unnamed(&self, row: &RedoRow) -> bool {
         is_of_table(row.operation)
             && rule!("objects.unnamed", row.at.scn < self.asked => false)
@@ -82,8 +85,8 @@ impl CapturedObjects {
                 || rule!("objects.foreign", !self.dropped.is_foreign(row) => false))
     }
 
-    /// Returns the SCN at which the scan for DDL statements must continue, or `None` if the scan
-    /// has reached the last dictionary lookup.
+    /// Returns the SCN from which redo must still be scanned for DDL statements that dropped
+    /// objects. Returns `None` if the scan is complete up to the last data dictionary lookup.
     pub(super) fn unscanned(&self) -> Option<Scn> {
         Some(self.dropped.scanned).filter(|scanned| *scanned < self.asked)
     }
@@ -130,8 +133,8 @@ impl CapturedObjects {
         !is_of_one_table || named_table(ddl).is_none_or(|table| self.filter.captures(&table))
     }
 
-    /// Updates the objects from the dictionary's current listing. `cause` is the table named by the
-    /// DDL at the cursor, if any.
+    /// Updates the object IDs of the captured tables from `listed`, the data dictionary's current
+    /// contents. `cause` is the table whose DDL statement triggered the update, if any.
     pub fn refresh(&mut self, listed: Vec<TableObject>, cause: Option<&TableName>) -> TableChanges {
         let before = self.names();
         let listed: BTreeMap<ObjectId, TableName> =
@@ -218,7 +221,7 @@ pub(super) const fn is_of_table(operation: Operation) -> bool {
         || matches!(operation, Operation::LobLocator)
 }
 
-/// Returns the table that a row names.
+/// Returns the name of the table that a redo row refers to, if the row has one.
 pub(super) fn named_table(row: &RedoRow) -> Option<TableName> {
     Some(TableName { pdb: row.pdb.clone(), owner: row.owner.clone()?, table: row.table.clone()? })
 }

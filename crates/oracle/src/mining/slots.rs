@@ -15,9 +15,10 @@ const fn slot(key: &TransactionKey) -> Slot {
     (key.container, key.xid.usn, key.xid.slot)
 }
 
-/// The open transaction of each undo slot at the current redo position. Some servers omit the
-/// transaction's sequence from rows written by a rollback. The slot and the redo position then
-/// identify the transaction.
+/// Maps each undo slot to the transaction that currently uses it.
+///
+/// Some Oracle servers write rollback rows with an incomplete transaction ID that names only the
+/// undo slot. This map finds the transaction of such a row.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Slots {
     open: BTreeMap<Slot, TransactionKey>,
@@ -25,8 +26,8 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Creates the map from the transactions open at the start of a step. If a slot has several,
-    /// the one with the highest sequence is active.
+    /// Creates the map of undo slots from the open transactions. If several transactions share a
+    /// slot, the one with the highest sequence number is used.
     pub fn new(open: impl IntoIterator<Item = TransactionKey>) -> Self {
         let mut slots = Self::default();
         open.into_iter().for_each(|key| slots.open(key));
@@ -90,7 +91,8 @@ impl Slots {
 }
 
 impl Xid {
-    /// Returns this ID without its sequence, as some servers report it in rollback rows.
+    /// Returns this transaction ID with its sequence number marked as unknown, as some Oracle
+    /// servers report it in rollback rows.
     #[cfg(test)]
     pub(super) const fn partial(self) -> Self {
         Self { sequence: Self::UNKNOWN_SEQUENCE, ..self }

@@ -1,17 +1,20 @@
-//! Filters the rows that precede the start SCN of a first start.
+//! Filters the redo rows below the SCN at which a new connector starts capturing. Only rows of
+//! transactions that may be open at that SCN are kept.
 
 use std::collections::BTreeSet;
 
 use crate::model::row::{Operation, RedoRow};
 use crate::{Scn, TransactionKey};
 
-/// The SCN from which a first start captures commits (the floor), and the filter for rows below
-/// that SCN.
+/// The SCN from which a new connector captures commits, and a filter for the redo rows below that
+/// SCN.
 ///
-/// Mining begins below the floor, so that transactions open at the floor arrive complete. There,
-/// rows are kept if their transaction was listed as open, or if they are at or after `open_scn`. An
-/// unlisted transaction either began after `open_scn`, or ended before the floor and is not
-/// captured. The decision depends only on the row, so a restart keeps the same rows.
+/// Mining begins earlier than this SCN, so that transactions that were open at the start are read
+/// completely. An earlier row is kept if the database listed its transaction as open. It is also
+/// kept if its SCN is at least `open_scn`, because its transaction may have begun after the list
+/// was read.
+///
+/// The decision depends only on the row, so a restart keeps the same rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StartFloor {
     /// First SCN whose commits are captured.

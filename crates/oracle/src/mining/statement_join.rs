@@ -4,8 +4,8 @@ use std::collections::{HashMap, VecDeque};
 
 use crate::{RedoAddress, RedoPoint, RedoRow, RedoThread, TransactionKey};
 
-/// The key shared by all pieces of one statement. Pieces of other statements may be interleaved
-/// with them.
+/// Identifies the LogMiner rows that together contain one long SQL statement. Rows of other
+/// statements may appear between them.
 type Chain = (RedoThread, TransactionKey, Option<RedoAddress>);
 
 const fn chain(row: &RedoRow) -> Chain {
@@ -27,9 +27,10 @@ struct Waiting {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StatementJoin {
     waiting: VecDeque<Waiting>,
-    /// Sequence number of the first waiting statement.
+    /// The index of the statement at the front of the queue. Statements are numbered in order of
+    /// arrival.
     first: u64,
-    /// Sequence numbers of the unfinished statements.
+    /// The arrival index of each SQL statement whose last piece has not been read yet.
     unfinished: HashMap<Chain, u64>,
     bytes: usize,
 }

@@ -16,7 +16,8 @@ pub enum Step {
     /// The step only scanned ahead in the redo for DDL statements, to decide whether dropped
     /// objects belonged to a captured table. No rows were returned, and the cursor did not move.
     Scanned,
-    /// Rows to be applied. The cursor stays until [`Miner::applied`](super::Miner::applied).
+    /// The step read these rows, which the caller must now process. The cursor does not advance
+    /// until the caller calls [`Miner::applied`](super::Miner::applied).
     Rows(Box<StagedStep>),
     /// Some rows were written before a later DDL statement, so the current data dictionary cannot
     /// decode them or name their table. The step must be reread with
@@ -39,8 +40,8 @@ pub enum Step {
 pub enum StepEnd {
     /// The step reached the end of its SCN range.
     End,
-    /// The step ended at this DDL, which is its last row. The captured objects are looked up again
-    /// before the next step.
+    /// The mining step stopped early at this DDL row. The object IDs of the captured tables must be
+    /// looked up again before the next step.
     Cut(Box<RedoRow>),
 }
 

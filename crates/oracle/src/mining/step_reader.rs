@@ -45,8 +45,8 @@ pub(super) struct StepReader<'a> {
     dictionary: Dictionary,
     before: &'a Advance,
     after: Advance,
-    /// The redo threads in which a row at or after the cursor's SCN has been seen. Only threads for
-    /// which the cursor has no redo address are tracked.
+    /// The redo threads in which reading has reached the starting SCN. This is tracked only for
+    /// threads that have no redo address to resume from.
     begun: BTreeSet<RedoThread>,
     join: StatementJoin,
     /// Memory limit in bytes for rows that wait for the end of a statement.
@@ -59,24 +59,24 @@ pub(super) struct StepReader<'a> {
     lagging: BTreeSet<TableName>,
     /// Objects of rows whose table is not known.
     unnamed: BTreeSet<ObjectId>,
-    /// Database objects whose table is unknown and that have rows beyond the end of the mining
-    /// step.
+    /// The IDs of objects without a known table that have redo rows after the end of this step's
+    /// SCN range.
     ///
-    /// If the step is reread with a dictionary from the redo, the query must select those rows too,
-    /// so that they end the step. Otherwise a following row with a lower SCN would move the cursor
-    /// past them.
+    /// The step stops at the first row after its range. If the step is repeated with a dictionary
+    /// from the redo, the query must select these objects too, so that it stops at the same row.
+    /// Otherwise a later row with a lower SCN would move the cursor past unread rows.
     beyond: BTreeSet<ObjectId>,
     /// The DDL row that ended the step. It has not been added to the step's rows yet.
     ddl: Option<RedoRow>,
     failure: Option<OracleError>,
 }
 
-/// The point up to which a step was read.
+/// The cursor that a mining step (one LogMiner query) reached, and whether the step ended early.
 struct Reached {
     scn: Scn,
     ended_by: StepEnd,
-    /// The result to return if the step ended early and made no progress. `None` if the step did
-    /// not end early.
+    /// The result to report if the mining step ended early without advancing the cursor. `None` if
+    /// the step did not end early.
     held_back: Option<Step>,
 }
 
@@ -198,7 +198,8 @@ impl<'a> StepReader<'a> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Returns false if a row is filtered out because it precedes the start SCN of a first start.
+    /// Returns false for a redo row that is dropped because it was written before the connector's
+    /// initial start SCN.
     fn keeps(&self, row: &RedoRow) -> bool {
         self.floor.is_none_or(|floor| floor.keeps(row))
     }

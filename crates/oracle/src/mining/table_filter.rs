@@ -14,7 +14,7 @@ use crate::schema::LayoutVersion;
 pub struct TableFilter {
     names: NameFilter,
     pdbs: Vec<String>,
-    /// Whether a pattern asks for materialized view logs by name.
+    /// Whether an include pattern explicitly names materialized view log tables (`MLOG$_`).
     includes_view_logs: bool,
 }
 
@@ -50,9 +50,11 @@ impl TableFilter {
         self.is_work_table(table) && self.selects(table)
     }
 
-    /// Returns true for the work table of an online table rebuild, unless that table was requested
-    /// explicitly. A work table contains copies of values that column rules hide in the original
-    /// table (rule R10).
+    /// Returns true for a temporary table that Oracle creates during an online table rebuild,
+    /// unless the configuration names it explicitly.
+    ///
+    /// Such a table is not captured, because it would expose the original table's excluded and
+    /// masked columns (rule R10).
     fn is_work_table(&self, table: &TableName) -> bool {
         let is_requested_log = self.includes_view_logs && table.table.starts_with("MLOG$_");
         WorkTable::recognize(Engine::Oracle, &table.owner, &table.table).is_some()
@@ -70,8 +72,8 @@ impl TableFilter {
             && self.names.accepts(&name)
     }
 
-    /// Returns true for the recycle bin and the Compression Advisor's tables (Debezium's
-    /// `SystemTablesPredicate` and DBZ-9661).
+    /// Returns true for Oracle's internal tables in a user's schema: recycle bin entries and
+    /// Compression Advisor tables. See Debezium's `SystemTablesPredicate` and DBZ-9661.
     fn is_internal(table: &str) -> bool {
         match table.split_once('$') {
             Some(("BIN", _)) => true,
@@ -128,8 +130,8 @@ impl ColumnFilter {
         }
     }
 
-    /// Marks a column as excluded, masked or truncated if a rule matches its current name or a
-    /// former name under which it was hidden.
+    /// Marks a column as excluded, masked or truncated according to the column rules. If the column
+    /// was excluded or masked before a rename, the rules for its former name apply too.
     pub(crate) fn apply_in(
         &self,
         version: &LayoutVersion,

@@ -33,8 +33,8 @@ impl Verb {
 pub enum Image {
     /// `SQL_REDO` of an INSERT, UPDATE or DELETE.
     Statement,
-    /// A PL/SQL block that selects a large object's locator. Its WHERE clause identifies the row,
-    /// and the new values are only in [`Change::lobs`].
+    /// The SQL is a PL/SQL block that selects a large object's locator. Its WHERE clause identifies
+    /// the table row. The new values are not in the SQL, but in [`Change::lobs`].
     Locator,
 }
 
@@ -91,8 +91,8 @@ pub struct Change {
 }
 
 impl Change {
-    /// Returns the position of the change's last redo row. Large object pieces follow the row
-    /// itself.
+    /// Returns the position of the last redo row of this change. It is later than the change's own
+    /// position if large object pieces follow.
     pub fn last(&self) -> RedoPoint {
         let pieces = self.lobs.iter().map(|lob| lob.last);
         pieces.fold(self.at, |last, piece| if piece.address > last.address { piece } else { last })

@@ -20,8 +20,8 @@ pub enum Marks {
 /// The point up to which redo has been read and applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cursor {
-    /// The first SCN that has not been read. It determines which logs are mined, and the SCN range
-    /// of the query. The redo addresses in `marks` determine which rows are new.
+    /// The first SCN that has not been read. It selects the logs and the SCN range to mine next.
+    /// Within those logs, new rows are recognized by their redo address (see `marks`).
     pub scn: Scn,
     /// The greatest applied address of each thread.
     pub marks: Marks,

@@ -8,37 +8,37 @@ pub enum Operation {
     /// Code 0: an internal change. If the row has a ROWID, it marks the end of a statement that
     /// wrote large objects.
     Internal,
-    /// 1: a row was inserted.
+    /// Operation code 1: a row was inserted.
     Insert,
-    /// 2: a row was deleted.
+    /// Operation code 2: a row was deleted.
     Delete,
-    /// 3: a row was updated.
+    /// Operation code 3: a row was updated.
     Update,
     /// Code 5: a DDL statement was run.
     Ddl,
-    /// 6: a transaction began.
+    /// Operation code 6: a transaction began.
     Start,
-    /// 7: a transaction committed.
+    /// Operation code 7: a transaction committed.
     Commit,
     /// Code 9: the locator of a large object was selected. Some Oracle releases name this operation
     /// INTERNAL.
     LobLocator,
-    /// 10: a piece of a large object was written.
+    /// Operation code 10: a piece of a large object was written.
     LobWrite,
-    /// 11: a large object was truncated.
+    /// Operation code 11: a large object was truncated.
     LobTrim,
     /// Code 29: part of a large object was erased. Oracle's documentation gives the code as 28.
     LobErase,
     /// Code 34: LogMiner found that redo is missing at this point.
     MissingScn,
-    /// 36: a transaction was rolled back.
+    /// Operation code 36: a transaction was rolled back.
     Rollback,
     /// Code 68: the start of an XML document. This redo row identifies the column and the table row
     /// that are written.
     XmlBegin,
-    /// 70: a piece of an XML document.
+    /// Operation code 70: a piece of an XML document was written.
     XmlWrite,
-    /// 71: an XML document is complete.
+    /// Operation code 71: an XML document is complete.
     XmlEnd,
     /// Code 91: the start of a string longer than 4000 bytes. This redo row identifies the column
     /// and the table row that are written.
@@ -47,7 +47,7 @@ pub enum Operation {
     StringWrite,
     /// Code 93: the end of a string longer than 4000 bytes.
     StringEnd,
-    /// 255: LogMiner cannot express the row as a statement.
+    /// Operation code 255: LogMiner cannot express the change as an SQL statement.
     Unsupported,
     /// Any other code. It changes no captured row.
     Other(u16),
@@ -108,8 +108,8 @@ impl Operation {
         }
     }
 
-    /// Returns true if the row carries data or DDL. An all-zero address on such a row is
-    /// corruption.
+    /// Returns true for operations that carry row data or DDL. A redo row with such an operation
+    /// must have a redo address; otherwise the redo is treated as corrupt.
     pub const fn is_content(self) -> bool {
         use Operation::{Commit, Internal, LobLocator, MissingScn, Other, Rollback, Start};
         !matches!(self, Start | Commit | Rollback | Other(_) | MissingScn | LobLocator | Internal)

@@ -18,10 +18,11 @@ use crate::settings::Settings;
 use crate::snapshot::SnapshotMode;
 use crate::{Scn, Session};
 
-/// Compares two offsets. Returns `None` if either is invalid or they belong to different databases.
+/// Compares two offsets by how far they have progressed. Returns `None` if either is invalid or
+/// they belong to different databases.
 ///
-/// `left` is the greater if its read position or its last commit is ahead in any redo thread,
-/// because moving to it may skip changes.
+/// `left` counts as greater if, in any redo thread, its read position or its last commit is later
+/// than that of `right`. Moving from `right` to such an offset may skip changes.
 pub(crate) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     let (left, right) = (Position::read(left).ok()?, Position::read(right).ok()?);
     let orders = left.lanes.iter().flat_map(|lane| {
@@ -150,11 +151,12 @@ fn at_scn(stored: &Position, scn: Scn) -> Result<Option<SourceOffset>, Connector
     Ok(OffsetMove { scn: scn.0, deliver_again, ..OffsetMove::default() }.change(stored)?.wanted)
 }
 
-/// Builds the offsets for moving back to the position `earlier`.
+/// Builds two offsets for rewinding the connector from `stored` to the position `earlier`.
 ///
-/// The first offset has the redo progress of `earlier` and the other fields of `stored`. The second
-/// offset is the one to store. It also rereads from the redo the transactions that were journaled
-/// at `earlier`, because the journal topic has changed since then.
+/// The first offset is `stored` with its redo progress replaced by that of `earlier`.
+///
+/// The second offset is the one to store. It goes back far enough to reread the transactions that
+/// were in the journal topic at `earlier`, because their journal records may have changed since.
 fn restored(
     stored: &Position,
     earlier: Position,
@@ -172,8 +174,8 @@ fn restored(
     Ok((position.write(), wanted))
 }
 
-/// Detects a database that writes redo out of SCN order, as Oracle does with private redo strands.
-/// Mining from an SCN then also reads some earlier changes, and only mining can tell which.
+/// Detects whether the delivered changes appear in the redo out of SCN order. If they do, mining
+/// from a given SCN also returns some changes with a lower SCN, which cannot be predicted.
 #[derive(Default)]
 struct RedoOrder {
     /// The address and SCN of the last change of each thread.

@@ -50,11 +50,11 @@ impl OffsetMove {
         self.judged(settings, &stored, verdict)
     }
 
-    /// Builds the offset edit that this action requests.
+    /// Builds the offset edit that this operator action requests.
     ///
-    /// The transactions in `forget_released` are removed from both the current and the requested
-    /// offset. Removing them therefore does not require `allow_skip`, which would also permit a
-    /// forward move.
+    /// The transactions in `forget_released` are removed from both the old and the new offset of
+    /// the edit, so validation does not see their removal. The operator thus need not set
+    /// `allow_skip`, which would also permit skipping redo.
     pub(super) fn change(&self, stored: &Position) -> Result<OffsetChange, ConnectorError> {
         let mut current = stored.clone();
         Arc::make_mut(&mut current.base).released = self.still_released(&stored.base.released)?;

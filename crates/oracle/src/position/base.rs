@@ -13,12 +13,12 @@ use crate::{Identity, Scn, TransactionKey};
 pub struct Base {
     /// The database and incarnation that the position belongs to. The value never changes.
     pub identity: Identity,
-    /// A counter that is incremented at each task start and written into each journal chunk. A
-    /// chunk with a higher generation than the stored offset's was never acknowledged.
+    /// The number of the task run that stored this position. It increases at each task start.
+    /// Journal records with a higher number were never acknowledged.
     pub journal_generation: u64,
     /// The open transactions that this position expects to find in the journal.
     pub journaled: Journaled,
-    /// The journal chunks of each transaction listed in `journaled`.
+    /// For each transaction in `journaled`, the records (chunks) that it has in the journal topic.
     pub chunks: BTreeMap<TransactionKey, Chunks>,
     /// A reserved field whose value is 0.
     pub schema_epoch: u64,
@@ -35,15 +35,17 @@ pub struct Base {
     pub debezium_signal_topic: Option<String>,
     /// Offset of the last record that was handled in Debezium's signal topic.
     pub debezium_signal_offset: Option<u64>,
-    /// The SCN from which an operator's forward move skipped redo. It is kept until the gap has
-    /// been reported.
+    /// The SCN from which redo was skipped when an operator moved the offset forward. It is cleared
+    /// once the task has reported the skipped range.
     pub skipped_from: Option<Scn>,
     /// Tables that were added during streaming and wait for a snapshot, as serialized by the
     /// snapshot module.
     pub snapshot_pending: Option<String>,
-    /// Tables whose rows DDL has changed without redo rows, as JSON text.
+    /// The tables that need a snapshot because DDL changed their rows without change records, as
+    /// JSON text.
     pub(crate) stale_tables: Option<String>,
-    /// The start SCN and the open transactions of a first start.
+    /// The SCN at which the connector first started capturing, and the transactions that were open
+    /// at that time.
     pub floor: Option<StartFloor>,
     /// Offset fields that this release does not know. They are written back unchanged.
     pub extras: Map<String, Value>,

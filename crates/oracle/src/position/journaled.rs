@@ -1,5 +1,5 @@
-//! The offset's list of journaled transactions. Without it, a completely lost journal would look
-//! like one that was never needed.
+//! The offset field that lists the open transactions stored in the journal topic. The list lets a
+//! restart detect that journal records were lost.
 
 use std::collections::BTreeMap;
 
@@ -40,13 +40,14 @@ fn entry(text: &str) -> Option<(TransactionKey, RedoPoint)> {
     Some((key.parse().ok()?, RedoPoint { thread, scn, address }))
 }
 
-/// The chunks that the journal holds for one long transaction.
+/// The records (chunks) in the journal topic that contain one long-running transaction's changes.
 ///
-/// After a restart, the changes before the resume point can come only from these chunks. Later
-/// changes are mined again from the redo, so their chunks are not needed.
+/// A restart needs only the chunks with changes before its resume point. It reads later changes
+/// from the redo again.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Chunks {
-    /// The number of needed chunks, as read from an offset.
+    /// The number of journal records that a restart needs for the transaction, as stored in the
+    /// offset.
     Counted(usize),
     /// The redo position of the first row of each journal chunk.
     Written(Vec<RedoPoint>),

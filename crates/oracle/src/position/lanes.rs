@@ -30,7 +30,8 @@ pub enum Acknowledged {
 }
 
 impl Acknowledged {
-    /// Returns the number of changes to skip. A number above the transaction's size means all.
+    /// Returns the number of a commit's changes that were acknowledged and must not be delivered
+    /// again. The result may exceed the transaction's size, which means all changes.
     pub const fn changes(self) -> u64 {
         match self {
             // The greatest number that an offset can store.
@@ -48,7 +49,8 @@ impl Acknowledged {
         }
     }
 
-    /// Resets a partial acknowledgement to zero changes. Returns true if it was partial.
+    /// Marks a partly acknowledged commit as not acknowledged at all, so that all its changes are
+    /// delivered again. Returns true if the commit was partly acknowledged.
     pub(super) const fn rewind(&mut self) -> bool {
         match *self {
             Self::First { changes, of } if changes > 0 && !self.is_all() => {
@@ -66,9 +68,10 @@ pub struct CommitMark {
     /// The transaction and redo position of the commit. If the COMMIT row had no redo address, the
     /// address of the preceding row is used.
     pub commit: CommitPoint,
-    /// The acknowledged part of the commit. The commit can remain partly acknowledged even if
-    /// another redo thread has a later commit, because a restart may deliver the other thread's
-    /// commits first.
+    /// The number of this commit's changes that were acknowledged.
+    ///
+    /// Several redo threads can each have a partly acknowledged commit, because a restart may
+    /// deliver the threads' commits in a different order.
     pub acknowledged: Acknowledged,
 }
 
@@ -117,12 +120,13 @@ impl Lanes {
         (!lanes.is_empty()).then_some(Self { lanes, last: None })
     }
 
-    /// Adapts the per-thread progress (one lane per redo thread) to the threads that are captured
-    /// now.
+    /// Adds a progress entry for each redo thread in `threads` that has none yet.
     ///
-    /// The lane of a thread that is no longer captured stays, because some of its redo may be
-    /// unread. A new thread begins where the lowest one resumes. That is safe, because a row of an
-    /// uncaptured thread stops the task before its step is applied.
+    /// A new thread starts at the lowest resume point of the other threads. No change is lost,
+    /// because any earlier row of that thread would have stopped the task.
+    ///
+    /// The entry of a thread that is no longer captured is kept, because some of its redo may be
+    /// unread.
     ///
     /// # Errors
     /// Fails with CDC-5001 if the position covers a single thread and other threads are captured,
@@ -185,12 +189,12 @@ impl Lanes {
         self.last = thread;
     }
 
-    /// Returns the resume point for the offset's top-level fields, which has the lowest SCN of all
-    /// redo threads.
+    /// Returns the resume point with the lowest SCN of all redo threads. It is written to the
+    /// offset's top-level fields.
     ///
-    /// With several threads, the redo address is taken from the lowest thread that has one. That
-    /// address is not used for reading. An operator removes it to mark a manual edit of the
-    /// position.
+    /// With several threads, the result has the redo address of the lowest thread that has an
+    /// address. Reading does not use this address. It is stored only so that an operator can remove
+    /// it, which signals a manual edit.
     pub fn lowest(&self) -> ResumePoint {
         let addressed = self.lanes.iter().filter(|lane| lane.resume.address.is_some());
         let address = lowest_of(addressed).and_then(|resume| resume.address);

@@ -1,9 +1,9 @@
-//! The position: the contents of a stored offset, the redo that a restart reads again, and the
-//! changes in it that were already acknowledged.
+//! The connector's source position, which is stored as its offset. It tells a restart where to
+//! resume reading redo, and which changes were already delivered.
 //!
-//! A position reflects only acknowledged delivery. Within one redo thread, the acknowledged commits
-//! are a prefix of its COMMIT rows in redo order. Threads are not comparable, so each has its own
-//! [`Lane`].
+//! A position covers only acknowledged records. Within a redo thread, commits are acknowledged in
+//! redo order. There is no common order across threads, so each thread has its own progress entry
+//! ([`Lane`]).
 
 mod available;
 mod base;
@@ -91,9 +91,11 @@ impl Position {
         Cursor { scn: self.lanes.lowest().scn, marks }
     }
 
-    /// Returns the position before a partly acknowledged transaction, so that all its changes are
-    /// delivered again. Returns `None` if there is no such transaction. A transaction of unknown
-    /// size counts as partly acknowledged.
+    /// Returns the position just before a partly acknowledged transaction, from which that whole
+    /// transaction is delivered again.
+    ///
+    /// Returns `None` if no transaction is partly acknowledged. A transaction counts as partly
+    /// acknowledged if the offset does not record its size.
     pub fn before_open_transaction(&self) -> Option<Self> {
         let mut before = self.clone();
         let mut is_inside = false;

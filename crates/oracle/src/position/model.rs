@@ -12,7 +12,6 @@ use proptest::prelude::*;
 use super::*;
 use crate::{RedoAddress, RedoPoint, Scn, TransactionKey, Xid};
 
-/// The kind of a model row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     /// A change, with its index in its transaction.
@@ -177,7 +176,7 @@ pub(super) fn is_selected(row: &Row, cursor: &Cursor) -> bool {
     }
 }
 
-/// A record of the engine, with its position.
+/// A record that the model engine emitted, with its source position.
 #[derive(Debug)]
 pub(super) struct Emission {
     pub(super) what: What,
@@ -190,7 +189,7 @@ pub(super) enum What {
     Chunk(Chunk),
     /// Deletes all chunks of the transaction.
     Tombstone(TransactionKey),
-    /// Deletes the chunk with this ID.
+    /// Deletes the obsolete journal record with this ID.
     Stale(u64),
     Heartbeat,
 }
@@ -205,7 +204,6 @@ pub(super) struct Chunk {
     frames: Vec<Row>,
 }
 
-/// An open transaction.
 #[derive(Clone, Debug)]
 struct Open {
     first: RedoPoint,
@@ -251,11 +249,12 @@ pub(super) fn run(
 }
 
 impl Life<'_> {
-    /// Restores a journal chunk, omitting the changes that will be mined again.
+    /// Restores a transaction's changes from one journal record (chunk), except those that will be
+    /// read from the redo again.
     ///
-    /// The chunk is deleted if no change remains, or if it was written by a later run than the
-    /// stored position. The deletion carries the loaded position, so that this run's journal
-    /// generation is stored only after the deletion.
+    /// The chunk is deleted instead if it has no other changes, or if the run that wrote it never
+    /// stored a position. The deletion carries the position loaded at startup, so it is written
+    /// before any position of the new run is stored.
     fn load(&mut self, chunk: &Chunk, loaded: &Arc<Position>) {
         let resume = self.progress.position().lanes.get(chunk.first.thread).unwrap().resume;
         let frames = chunk.frames.iter().filter(|frame| resume.is_after(&frame.at));
@@ -378,8 +377,10 @@ fn raise(cursor: &mut Cursor, row: &Row) {
     cursor.marks = Marks::Threads(threads);
 }
 
-/// Returns the cursor after a mining step. A thread that has no redo address yet gets the start of
-/// its newest log. The SCN stays at or before every unread row without an address.
+/// Returns the model's cursor at the end of a mining step.
+///
+/// A redo thread without a redo address is positioned at the start of its newest log. The cursor's
+/// SCN never passes an unread row that has no address.
 fn ended(mut step: Cursor, unread: &BTreeMap<RedoThread, Vec<Row>>) -> Cursor {
     let bare = unread.values().flatten().filter(|row| row.at.address.is_none());
     step.scn = bare.map(|row| row.at.scn).min().map_or(step.scn, |scn| scn.min(step.scn));
@@ -391,8 +392,8 @@ fn ended(mut step: Cursor, unread: &BTreeMap<RedoThread, Vec<Row>>) -> Cursor {
     step
 }
 
-/// Applies the first `count` records as acknowledged to the delivered changes and the journal. Some
-/// later chunks may also have been written.
+/// Simulates the acknowledgement of the first `count` records, and updates the delivered changes
+/// and the journal accordingly. Some unacknowledged journal records may be written too.
 pub(super) fn acknowledge(
     emissions: &[Emission],
     count: usize,

@@ -75,10 +75,11 @@ fn checked(
     Ok(Some(wanted))
 }
 
-/// Records in `wanted` the SCN from which a forward move of the offset skips redo.
+/// Stores in the new offset `wanted` the first SCN that an operator's forward move skips, so that
+/// the task can report the gap.
 ///
-/// If an earlier move skipped redo and has not been reported yet, its SCN is kept instead. That SCN
-/// is cleared if the offset moves back to or before it.
+/// If the gap of an earlier move is still unreported, the earlier SCN is kept. It is cleared if the
+/// offset moves back to or before that SCN.
 fn note_gap(wanted: &mut Position, current: &Position, is_forward: bool) {
     let (from, to) = (current.lanes.lowest().scn, wanted.lanes.lowest().scn);
     let unreported = current.base.skipped_from.filter(|start| *start < to);
@@ -98,9 +99,8 @@ fn without_stale_address(edited: &SourceOffset, change: &OffsetChange) -> Source
     edited
 }
 
-/// Resets the journal fields of an edited offset to their stored values, because only the task may
-/// set them. A different journal generation would make acknowledged chunks look unacknowledged, or
-/// the reverse.
+/// Restores the journal fields of an operator-edited offset to their stored values. Only the task
+/// may change these fields, because they determine which journal records are valid.
 fn with_journal(edited: &SourceOffset, current: Option<&Position>) -> SourceOffset {
     let mut edited = edited.clone();
     if let Some(current) = current {
@@ -258,12 +258,12 @@ fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bo
     }
 }
 
-/// Lowers the resume SCN to the start of a log if an edit replaces a stored redo address in that
-/// log with an SCN.
+/// Moves the resume SCN back to the start of the current log if an operator replaces the offset's
+/// redo address with an SCN in that log.
 ///
-/// Oracle flushes all its private redo buffers (strands) only at a log switch. Unread redo after
-/// the address may therefore have any SCN since the log began. Without the lower SCN, a rewind
-/// could lose those changes.
+/// Oracle may write redo late from private buffers (strands), which are all flushed only at a log
+/// switch. Unread redo may therefore have any SCN since the start of the log. Resuming from a
+/// higher SCN could lose that redo.
 fn reach_unread_strands(wanted: &mut Position, current: &Position, available: &Available) {
     let holds_resume = |(thread, sequence): &(RedoThread, u64)| {
         resume_of(current, *thread).address.is_some_and(|address| address.sequence == *sequence)

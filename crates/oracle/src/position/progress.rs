@@ -55,11 +55,11 @@ impl Progress {
         self.position.base.journal_generation
     }
 
-    /// Returns the part of a committed transaction that must not be delivered.
+    /// Returns how many of a committed transaction's changes must be skipped instead of delivered.
     ///
-    /// Changes are skipped if they were already acknowledged, or if the commit precedes the start
-    /// SCN of a first start. The start SCN stops applying to a redo thread at the thread's first
-    /// emitted commit.
+    /// Acknowledged changes are skipped. The whole transaction is skipped if it committed before
+    /// the connector's initial start SCN. That second rule applies only until the first commit of
+    /// the redo thread is delivered.
     ///
     /// # Errors
     /// Fails with CDC-5001 if the commit's thread is not captured, and with CDC-7003 if some of its
@@ -102,14 +102,16 @@ impl Progress {
         ))
     }
 
-    /// Advances past a transaction that is about to be published, and returns the positions for its
-    /// records.
+    /// Advances the position past a transaction that is about to be published, and returns the
+    /// source positions for its records.
     ///
-    /// - `size` is its number of changes, including skipped ones.
-    /// - `first` is its first captured row. It is `None` for a journaled transaction, whose needed
-    ///   redo counts as open work.
-    /// - `open` is the work that remains open without it.
-    /// - `cursor` is at or before the applied rows. The commit row itself counts as applied.
+    /// `size` is the transaction's number of changes, including skipped ones. `first` is its first
+    /// captured row, or `None` if the transaction is in the journal topic.
+    ///
+    /// `open` is the redo that other open transactions still need. For a transaction in the journal
+    /// topic, `open` must include the redo that this transaction needs.
+    ///
+    /// `cursor` must not be past the rows that have been applied. The COMMIT row counts as applied.
     ///
     /// # Errors
     /// Fails with CDC-5001 if the commit's thread is not captured.
@@ -143,11 +145,12 @@ impl Progress {
         Ok(TransactionPositions::new(Emitted { base, lanes, commit, inside, size }))
     }
 
-    /// Returns the position for a record outside any transaction. The position covers everything
-    /// emitted so far and has the current resume points.
+    /// Returns the source position for a record that is not part of a transaction. The position
+    /// covers all records emitted so far.
     ///
-    /// For a journal chunk, call this method before marking the transaction as journaled. Only a
-    /// later record then moves the resume point past the chunk's rows.
+    /// For a journal record, call this method before marking its transaction as journaled. The
+    /// position then still points to the transaction's redo, in case the journal record is never
+    /// written.
     pub fn safe(
         &mut self,
         open: &OpenBounds,
@@ -157,8 +160,8 @@ impl Progress {
         Arc::new(self.position.clone())
     }
 
-    /// Records that a row of the current step was applied. A following commit without an address is
-    /// recorded under this row's address.
+    /// Records the redo address of a row that was just processed. If the next COMMIT row has no
+    /// address of its own, this address is used for it.
     pub fn applied(&mut self, at: &RedoPoint) {
         let Some(address) = at.address else { return };
         let applied = self.applied.entry(at.thread).or_insert(address);
@@ -178,7 +181,8 @@ impl Progress {
         self.position.lanes.lowest().scn
     }
 
-    /// Returns the list of journaled transactions that later positions will carry.
+    /// Returns the list of open transactions that are in the journal topic, for modification.
+    /// Changes to the list appear in all positions created afterwards.
     pub fn journaled(&mut self) -> &mut Journaled {
         &mut self.base().journaled
     }
@@ -214,8 +218,8 @@ impl Progress {
         self.base().snapshot_pending = tables;
     }
 
-    /// Returns the shared fields for modification. They are copied on write, so positions already
-    /// handed out do not change.
+    /// Returns the position's rarely changing fields for modification. The fields are copied on
+    /// write, so the positions of earlier records are not affected.
     pub(crate) fn base(&mut self) -> &mut Base {
         Arc::make_mut(&mut self.position.base)
     }

@@ -45,8 +45,8 @@ pub(crate) fn check_move(
 }
 
 impl Available {
-    /// Makes LogMiner open the archived logs from SCN `from` on, without reading rows. Each
-    /// thread's oldest SCN is raised past the last log that cannot be opened.
+    /// Checks that the archived logs from SCN `from` on are readable, by having LogMiner open them.
+    /// If a log cannot be opened, its thread's oldest available SCN is moved past that log.
     ///
     /// # Errors
     /// Same as [`Available::ask`].

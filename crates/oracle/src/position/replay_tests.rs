@@ -17,8 +17,8 @@ fn first(history: &History, floor: Option<StartFloor>) -> SourceOffset {
     Position::first(identity(), START, floor, &history.threads()).write()
 }
 
-/// Returns the expected changes. In each thread, commits are omitted until the first one at or
-/// above the start SCN `floor`.
+/// Returns the changes that a connector starting at SCN `floor` must deliver. In each redo thread,
+/// delivery begins with the first commit at or above `floor`.
 fn expected(history: &History, floor: Option<Scn>) -> Delivered {
     let mut begun = BTreeSet::new();
     history.changes(|commit, _| {

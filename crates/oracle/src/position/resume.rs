@@ -7,7 +7,8 @@ use crate::{Cursor, Marks, RedoAddress, RedoPoint, RedoThread, Scn};
 /// The point from which a thread's redo is read, inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ResumePoint {
-    /// The SCN that selects the logs. It also selects the rows if there is no address.
+    /// The SCN from which logs are mined. If `address` is `None`, reading also starts at the first
+    /// row with at least this SCN.
     pub scn: Scn,
     /// The address of the first row to read, if known.
     pub address: Option<RedoAddress>,
@@ -20,12 +21,12 @@ impl From<RedoPoint> for ResumePoint {
 }
 
 impl ResumePoint {
-    /// Returns a resume point at or before both this point and `open`. `open` is the earliest redo
-    /// that the thread's open transactions still need.
+    /// Moves this resume point back so that a restart also reads `open`, the earliest redo that the
+    /// thread's open transactions need.
     ///
-    /// If `open` has a redo address, that address suffices, because all earlier redo of the thread
-    /// belongs to ended transactions. If `open` has no address, the result has none either, because
-    /// this point's address may be too late.
+    /// The result takes its redo address from `open`, because all earlier redo belongs to finished
+    /// transactions. If `open` has no address, the result has none either, so that reading starts
+    /// from the SCN.
     #[must_use]
     pub(super) fn with_open(self, open: Self) -> Self {
         let address = match (self.address, open.address) {
@@ -62,16 +63,18 @@ impl ResumePoint {
     }
 }
 
-/// The earliest redo that unfinished transactions still need, for each redo thread. This redo is
-/// called open work.
+/// For each redo thread, the earliest redo position that a restart must read to recover unfinished
+/// transactions.
 ///
-/// An open transaction needs the redo from its first captured row. A journaled transaction needs it
-/// from its last journaled row. Unfinished large object changes count too.
+/// An open transaction needs the redo from its first captured row on. A transaction in the journal
+/// topic needs only the redo from its last journaled row on. Large object changes that are still
+/// being assembled are included too.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OpenBounds(BTreeMap<RedoThread, ResumePoint>);
 
 impl OpenBounds {
-    /// Lowers the thread's bound, so that a restart also reads the redo at `work`.
+    /// Records that a restart must read the redo at `work`. If that is earlier than the redo
+    /// thread's current restart point, the point is moved back.
     pub fn add(&mut self, work: RedoPoint) {
         let bound = self.0.entry(work.thread).or_insert_with(|| work.into());
         let earlier = |(bound, work): (RedoAddress, RedoAddress)| bound.min(work);

@@ -7,7 +7,8 @@ use highwater_connector::CONNECTOR_NAME;
 use super::{CommitPoint, Lane, ResumePoint};
 use crate::{Code, OracleError, Scn};
 
-/// The part of a commit that must be skipped.
+/// The changes of a committed transaction that must not be delivered, usually because they were
+/// delivered before a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Skip {
     /// All changes are delivered.
@@ -29,9 +30,11 @@ impl Skip {
     }
 }
 
-/// Returns the part to skip of a commit with `size` changes. `floor` is the start SCN of a first
-/// start, if it still applies. `resumed` is the thread's resume point at startup, if the commit
-/// must be checked against it (see [`check_floor`]).
+/// Decides how many of a commit's `size` changes must be skipped.
+///
+/// `floor` is the connector's initial start SCN, if commits before it must still be skipped.
+/// `resumed` is the point at which the redo thread resumed at startup, if [`check_floor`] must
+/// compare the commit with it.
 ///
 /// # Errors
 /// Fails with CDC-7003 as [`check_floor`] does.
@@ -65,12 +68,15 @@ pub(super) fn rule(
     Ok(Skip::Nothing)
 }
 
-/// Compares a commit with its redo thread's last acknowledged commit (`mark`). The comparison uses
-/// redo addresses if both commits have one, and SCNs otherwise.
+/// Determines whether a commit is before or after `mark`, the last acknowledged commit of the same
+/// redo thread.
 ///
-/// If a different commit has the address of `mark`, it is the earlier one: `mark` had no address
-/// and took that of the preceding row. A different commit with the SCN of `mark` could be earlier
-/// or later. It counts as later, because a duplicate is better than a loss.
+/// Redo addresses are compared if both commits have one. If the addresses are equal but the commits
+/// differ, `commit` is the earlier one. That happens when `mark` had no address and was given the
+/// address of the preceding row.
+///
+/// Otherwise SCNs are compared. A different commit with the same SCN counts as later, because a
+/// duplicate is better than a lost change.
 fn order(commit: &CommitPoint, mark: &CommitPoint) -> Ordering {
     if is_same(commit, mark) {
         return Ordering::Equal;
@@ -95,17 +101,16 @@ fn is_same(commit: &CommitPoint, mark: &CommitPoint) -> bool {
         && rule!("skip.reused_key", commit.at.scn == mark.at.scn || is_same_row => true)
 }
 
-/// Checks that a commit that follows its thread's last acknowledged commit is not before the
-/// thread's resume point. Applies only with several threads.
+/// Fails if a new commit lies before the point at which its redo thread resumed. Used only if there
+/// are several redo threads.
 ///
-/// Rows are selected by address, so an earlier commit appears only if the resume point is an SCN
-/// without an address. That happens after a first start, a manual edit, or a row with an all-zero
-/// address. The first step then either omitted the thread's redo below that SCN, or read all of it
-/// from another thread's lower SCN.
+/// This can happen only if reading resumed from an SCN instead of a redo address, as after a first
+/// start, a manual offset edit or a row without an address. The first query may then have omitted
+/// the thread's redo below that SCN.
 ///
-/// A commit that reaches the log late, under a lower SCN, may thus have lost its first changes.
-/// Delivering the rest would publish a partial transaction. While the floor of a first start
-/// applies, such a commit is skipped instead.
+/// A commit that Oracle writes to the log late, with a lower SCN, may therefore lack its first
+/// changes. Delivering it would publish a partial transaction. Just after a connector's first
+/// start, such a commit is skipped instead of causing an error.
 ///
 /// # Errors
 /// Fails with CDC-7003 if the commit is before the resume point.

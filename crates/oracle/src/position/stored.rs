@@ -1,4 +1,5 @@
-//! Queries that the journal makes on a stored position.
+//! Methods that the transaction journal uses to decide, from a stored position, which of its
+//! records are still needed.
 
 use super::{CommitPoint, Position, ResumePoint, Skip, skip};
 use crate::transaction::journal::load::StoredPosition;

@@ -1,8 +1,10 @@
-//! Completes an offset that another connector wrote.
+//! Adjusts an offset that was taken over from OSO's Oracle connector, so that no open transaction
+//! loses changes.
 //!
-//! OSO's connector moves its position past the first changes of a transaction that it has copied to
-//! its journal. Highwater cannot read that journal, and the offset does not list such transactions.
-//! So a takeover reads every transaction that was open at the position again from its start.
+//! That connector copies long transactions to its own journal, and then moves its offset past their
+//! first changes. Highwater cannot read that journal, and the offset does not list those
+//! transactions. Highwater therefore moves the offset back to the start of the transactions that
+//! were open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -63,11 +65,12 @@ impl Position {
             && self.floor().is_none_or(|floor| commit.at.scn >= floor.scn)
     }
 
-    /// Records a COMMIT row as the last acknowledged commit if the position is already past that
-    /// row.
+    /// Makes a COMMIT row the position's last acknowledged commit, if the position has already
+    /// passed that row.
     ///
-    /// Moving an offset forward does not update its last acknowledged commit. Without this update,
-    /// a rewind would deliver parts of the skipped transactions.
+    /// When an operator moves an offset forward, the skipped commits are not recorded as
+    /// acknowledged. They must be recorded before the position is moved back, or parts of the
+    /// skipped transactions would be delivered.
     fn pass(&mut self, row: &RedoRow) {
         let commit = CommitPoint { key: row.transaction, at: row.at };
         let is_passed = row.operation == Operation::Commit
@@ -80,8 +83,8 @@ impl Position {
         }
     }
 
-    /// Returns the position moved back to SCN `from`. A start from the result does not deliver the
-    /// commits that the original position had passed.
+    /// Returns a copy of this position that resumes reading at the earlier SCN `from`. Commits that
+    /// this position had already passed are still not delivered.
     fn rewound(&self, from: Scn, open: BTreeSet<TransactionKey>) -> Self {
         let mut position = self.clone();
         if position.floor().is_none() {
@@ -125,9 +128,11 @@ impl OpenAtPosition<'_> {
         }
     }
 
-    /// Returns the transactions that are open at the position, each with its start SCN if known.
-    /// Redo is not in SCN order, so a start can precede the position's address although its SCN is
-    /// higher.
+    /// Returns the transactions that were open at the position being checked, each with its start
+    /// SCN if known.
+    ///
+    /// A start SCN may be higher than the position's SCN, because the redo is not strictly in SCN
+    /// order.
     fn finish(mut self) -> BTreeMap<TransactionKey, Option<Scn>> {
         self.started.retain(|_, start| !self.position.reads_again(start));
         self.committed.extend(self.started.into_iter().map(|(key, start)| (key, Some(start.scn))));

@@ -1,19 +1,18 @@
-//! The offset's `threads` field: the progress of each of several redo threads, as JSON text.
+//! Reads and writes the offset's `threads` field, which stores the progress of each redo thread as
+//! JSON text.
 //!
-//! The top-level fields are kept beside it, for operators and for releases that do not know
-//! `threads`. If the two disagree, there are two possible causes. An operator edited the top-level
-//! fields, and the edit must apply to every thread. Or an older release advanced the top-level
-//! fields and preserved a stale `threads`. These must not be confused: stale points would skip
-//! undelivered changes, and an unnoticed edit would have no effect.
+//! The offset also has top-level progress fields, for operators and for older releases. They can
+//! disagree with `threads` for two reasons. If an operator edited them, the edit must apply to
+//! every thread. If an older release advanced them, `threads` is outdated, and using it could skip
+//! changes.
 //!
-//! The journal generation distinguishes them. Every release increments it at each task start,
-//! before storing anything, and no manual edit has a reason to change it. `threads` is therefore
-//! written together with the generation. If that equals the offset's generation, both were written
-//! together, and any difference is an edit. If it differs, or is missing because another product
-//! wrote the field, `threads` is used only if it agrees with the top-level fields.
+//! The journal generation tells these cases apart. It is a counter that every release increments at
+//! each task start, and a copy of it is written with `threads`. If the copy equals the offset's
+//! counter, any disagreement is an operator's edit. If the copy differs or is missing, `threads` is
+//! used only if it agrees with the top-level fields.
 //!
-//! An address belongs to one thread, so it cannot be set for all. With several threads, the
-//! top-level address exists only to be removed: removing it, or changing the SCN, is the edit.
+//! An operator cannot set a redo address for all threads, because an address belongs to one thread.
+//! To edit the position, the operator removes the top-level address or changes the SCN.
 
 use serde_json::{Map, Value};
 

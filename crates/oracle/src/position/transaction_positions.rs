@@ -17,8 +17,8 @@ pub(super) struct Emitted {
     /// The progress of each redo thread after the whole transaction.
     pub(super) lanes: Lanes,
     pub(super) commit: CommitPoint,
-    /// The thread's resume point while the transaction is partly acknowledged. A restart then needs
-    /// all of its rows.
+    /// The point from which a restart reads the redo thread while this transaction is only partly
+    /// acknowledged. It is early enough to read the whole transaction again.
     pub(super) inside: ResumePoint,
     pub(super) size: u64,
 }
@@ -37,8 +37,8 @@ impl TransactionPositions {
         Arc::new(RecordPosition { emitted: Arc::clone(&self.0), changes })
     }
 
-    /// Returns the same positions with `base` as their shared fields (everything except the
-    /// progress of each thread).
+    /// Returns a copy of this transaction's source positions in which `base` replaces all fields
+    /// except the progress of the redo threads.
     pub(crate) fn rebased(&self, base: &Arc<Base>) -> Self {
         Self::new(Emitted { base: Arc::clone(base), ..Emitted::clone(&self.0) })
     }

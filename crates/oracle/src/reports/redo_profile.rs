@@ -15,7 +15,8 @@ const COUNTED: usize = 10_000;
 /// Maximum number of tables listed in the report.
 const LISTED: usize = 20;
 
-/// Minimum number of inserts that counts as a table reload.
+/// Minimum number of inserts into a table for the report to classify its activity as a reload of
+/// the table.
 const RELOAD: u64 = 1_000;
 
 /// The redo that one thread archived in one hour.

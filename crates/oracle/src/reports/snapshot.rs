@@ -154,8 +154,8 @@ impl History {
         }
     }
 
-    /// Marks a table as being read by a snapshot, and returns its entry. Returns `None` if the
-    /// entry belongs to a queued request.
+    /// Sets a table's state in the snapshot report to being read, and returns the table's entry.
+    /// Returns `None` if the table's snapshot request is still queued.
     fn reading(&mut self, table: &str) -> Option<&mut Entry> {
         self.is_running = true;
         if !self.tables.contains_key(table) {

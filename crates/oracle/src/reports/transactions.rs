@@ -19,7 +19,8 @@ const LISTED: usize = 2_000;
 struct Known {
     first: Option<Scn>,
     is_open: bool,
-    /// The transaction's durable state in the connector: `journaled`, `missing` or `released`.
+    /// The connector's record of this transaction: `journaled` (in the journal topic), `missing`
+    /// (expected in that topic but not found) or `released` (discarded).
     kept: Option<&'static str>,
     changes: Option<u64>,
     user: Option<String>,

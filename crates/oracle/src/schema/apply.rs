@@ -1,4 +1,4 @@
-//! Applies a DDL to the layout versions at its position in the redo.
+//! Updates a table's definition when a DDL statement on the table is read from the redo.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ pub enum Effect {
     /// The statement changed neither the table's rows nor its layout. Only an operational event is
     /// published.
     Seen,
-    /// The layout is unchanged. A DDL record is published.
+    /// The DDL statement left the table's definition unchanged, but a DDL record is still
+    /// published.
     Kept,
     /// The table was truncated. A truncate record is published.
     Truncated,
@@ -65,8 +66,8 @@ impl Effect {
 }
 
 impl WrittenName {
-    /// Returns the fully qualified form of this name. The PDB comes from `table`, as does the owner
-    /// if the statement omits it.
+    /// Completes a table name from a DDL statement. The PDB is taken from `table`. The owner is
+    /// also taken from `table` if the statement omits it.
     pub fn beside(&self, table: &TableName) -> TableName {
         TableName {
             pdb: table.pdb.clone(),

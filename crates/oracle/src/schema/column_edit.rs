@@ -50,7 +50,7 @@ impl ColumnEdit {
         }
     }
 
-    /// Returns true if the statement drops or renames the column with this name.
+    /// Returns true if the DDL statement drops or renames the column named `column`.
     pub(crate) fn frees(&self, column: &str) -> bool {
         match self {
             Self::Rename { from, .. } => from == column,

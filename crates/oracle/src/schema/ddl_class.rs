@@ -44,8 +44,8 @@ pub enum DdlClass {
     },
     /// Neither rows nor their layout changed.
     NoChange,
-    /// An unrecognized statement. The connector looks up the object numbers and the table layout
-    /// again, and publishes the statement to consumers.
+    /// The DDL statement is not recognized. As a precaution, the connector reads the object IDs and
+    /// the table definition again, and publishes the statement to consumers.
     Unknown,
 }
 
@@ -400,10 +400,10 @@ fn enable(rest: Words<'_>) -> DdlClass {
     }
 }
 
-/// Classifies an ALTER TABLE that begins with a storage clause.
+/// Classifies an ALTER TABLE statement whose first clause concerns storage.
 ///
-/// A later ADD, MODIFY or DROP counts as a column change. The exception is a clause that begins
-/// with ILM, NO or ANNOTATIONS, which uses those words itself.
+/// If ADD, MODIFY or DROP appears later, the statement is classified as a column change. This does
+/// not apply after ILM, NO or ANNOTATIONS, because those clauses contain the same keywords.
 fn storage(verb: &str, clauses: Words<'_>) -> DdlClass {
     let is_alone = matches!(verb, "ILM" | "NO" | "ANNOTATIONS");
     let is_more = !is_alone && outside(clauses).any(|word| word.is_any(&["ADD", "MODIFY", "DROP"]));

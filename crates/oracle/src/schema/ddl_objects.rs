@@ -1,5 +1,5 @@
-//! Decides whether a DDL may change the set of objects, so that object numbers must be resolved
-//! again.
+//! Decides whether a DDL statement may create, drop or replace tables or partitions. After such a
+//! statement, the object IDs of the captured tables must be looked up again.
 
 use super::ddl_class::{DdlClass, PARTITIONS, classify};
 use super::ddl_words::{Word, words};
@@ -52,9 +52,11 @@ const MODIFIERS: [&str; 16] = [
     "UNIQUE",
 ];
 
-/// Returns true if object numbers must be resolved again after a statement. Only statements known
-/// to be harmless return false. A needless lookup costs little, but the rows of an object that is
-/// not queried are lost.
+/// Returns true if the object IDs of the captured tables must be looked up again after a DDL
+/// statement.
+///
+/// Returns false only for statements that are known to be harmless. An unnecessary lookup is cheap,
+/// but a missed object ID loses that object's changes.
 pub fn refreshes_objects(sql: &str) -> bool {
     match classify(sql) {
         DdlClass::Create

@@ -1,9 +1,11 @@
-//! Assigns stable table and column ids to a layout version (rule R9). Also records the former names
-//! of excluded or masked columns, so that they stay hidden after a rename (rule R10).
+//! Assigns table and column ids that stay the same across schema changes (rule R9).
 //!
-//! A layout is read from the dictionary after its DDL statement, so it may include the effect of
-//! later DDL. A column therefore keeps its id only if the statement and the column order agree with
-//! the layout.
+//! This module also records the former names of excluded or masked columns, so that they stay
+//! hidden after a rename (rule R10).
+//!
+//! A table's definition is read from the data dictionary some time after its DDL statement, so it
+//! may include later changes. A column therefore keeps its id only if the statement and the column
+//! order are consistent with that definition.
 
 use std::collections::BTreeMap;
 
@@ -28,19 +30,19 @@ pub struct Identity {
     pub(crate) columns: BTreeMap<String, ColumnIdentity>,
     /// The ids of the columns that a DDL statement is known to have dropped.
     pub(crate) dropped: Vec<String>,
-    /// Whether a column that received a new id may really be an existing column, which consumers
-    /// know under its old id.
+    /// Whether some column was given a new id although it may be a renamed existing column.
+    /// Consumers may then be unable to match it to its old values.
     pub(crate) is_unproven: bool,
-    /// The names of excluded or masked columns that disappeared from the layout, although no known
-    /// DDL statement dropped them. The columns may reappear after a later statement.
+    /// The names of excluded or masked columns that vanished from the table without a known DROP
+    /// statement. They are remembered because the columns may reappear after a later DDL statement.
     lost: Vec<FormerName>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ColumnIdentity {
     pub(crate) id: String,
-    /// The former names of this column that an exclusion or masking rule matched, including names
-    /// that it may have had. The rules for those names still apply after a rename.
+    /// The names that this column had, or may have had, while an exclusion or masking rule applied
+    /// to it. Those rules continue to apply after the column is renamed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     hidden_as: Vec<FormerName>,
 }
@@ -59,13 +61,15 @@ pub(crate) struct RuleName<'a> {
     pub(crate) column: &'a str,
 }
 
-/// The earlier version from which a new one takes its ids and hidden columns.
+/// The earlier table definition from which a new definition inherits its column ids and its
+/// excluded or masked columns.
 #[derive(Clone, Copy)]
 pub(crate) enum Predecessor<'a> {
     None,
     /// A version of the same table, which may have had another name.
     Same(&'a LayoutVersion),
-    /// A version of a different table, whose rows may have been copied into the new table.
+    /// The definition of a different table that the new table replaces. Its rows may have been
+    /// copied into the new table.
     Other(&'a LayoutVersion),
 }
 
@@ -172,11 +176,11 @@ impl LayoutVersion {
         };
     }
 
-    /// Carries over the excluded and masked columns of `before`, the table that this table
-    /// replaces.
+    /// Keeps excluded and masked data hidden when this table replaces the table `before`.
     ///
-    /// A column with the same name as one of those columns is hidden. If one of them has no column
-    /// of the same name here, every column with a new name is hidden too.
+    /// A column is hidden if `before` had a hidden column of the same name. If a hidden column's
+    /// name does not occur in this table, it may have been renamed. All columns with new names are
+    /// then hidden too.
     pub(crate) fn replace(&mut self, before: &Self, hides: &IsExcluded) {
         let names = self.columns.iter().map(|column| column.name.clone());
         let new: Vec<String> = names.filter(|name| before.column(name).is_none()).collect();
@@ -189,15 +193,16 @@ impl LayoutVersion {
         }
     }
 
-    /// Hides every column that may be a renamed excluded or masked column of `before`, and gives it
-    /// a new id.
+    /// Hides every column that might be an excluded or masked column of `before` under another
+    /// name. Each such column gets a new id.
     ///
-    /// This is needed after DDL statements were skipped. They may have given the hidden column the
-    /// former name of another column.
+    /// This is needed after DDL statements were skipped, because they may have renamed a hidden
+    /// column.
     ///
-    /// With `may_reuse`, the statements may also have given the hidden name to another column. A
-    /// hidden column that still seems to exist is then looked for too, among the earlier columns
-    /// that have its definition or a new one.
+    /// If `may_reuse` is true, the skipped statements may also have given the hidden column's name
+    /// to another column. The search is then made even if that name still exists. It covers the
+    /// columns at the same or an earlier position that have changed or that have the hidden
+    /// column's definition.
     pub(crate) fn distrust_names(&mut self, before: &Self, may_reuse: bool, hides: &IsExcluded) {
         for (index, old) in before.columns.iter().enumerate() {
             let hidden = before.hidden_names(&old.name, hides);
@@ -230,7 +235,8 @@ impl LayoutVersion {
         }
     }
 
-    /// Returns the text from which this version's new ids are derived.
+    /// Returns a string of the table name, version number and start SCN. New table and column ids
+    /// are derived from this string.
     fn origin(&self) -> String {
         format!("{}/{}/{}", self.table.described(), self.number, self.from)
     }

@@ -55,10 +55,10 @@ impl ObjectHistory {
         }
     }
 
-    /// Returns the newest layout version of the Oracle object that is now named `table`.
+    /// Returns the newest known definition of the Oracle object that is now named `table`, which
+    /// may have been recorded under another name.
     ///
-    /// Returns `None` if nothing was renamed: `current` already belongs to that object, and the
-    /// object's newest version has the name `table`.
+    /// Returns `None` if no rename is involved, so that `current` is already the right definition.
     fn other_version(
         &self,
         table: &TableName,
@@ -85,11 +85,14 @@ impl Layouts {
         version
     }
 
-    /// Records the object number of each captured table. Returns the current layout versions that
-    /// must hide more columns, because their table name now refers to another object.
+    /// Records the Oracle object ID of each captured table, in order to detect renames that have
+    /// not been mined yet.
     ///
-    /// Those versions are changed only in memory. Mining the rename creates the next stored
-    /// version, and every task start repeats this call.
+    /// A renamed table must keep its excluded and masked columns hidden under the new name. Returns
+    /// the table definitions in which more columns were hidden for that reason.
+    ///
+    /// These changes are not stored. They are recomputed at every task start, and a new definition
+    /// is stored when the RENAME statement is mined.
     pub(crate) fn follow_objects(
         &mut self,
         numbers: BTreeMap<Arc<TableName>, u64>,

@@ -1,4 +1,5 @@
-//! Finds the DDL statements that change or remove existing rows without redo rows (rule R7). No I/O.
+//! Detects DDL statements that change or remove existing table rows without producing change
+//! records (rule R7). An example is adding a column with a default value.
 
 use std::mem::discriminant;
 
@@ -8,10 +9,11 @@ use super::ddl_words::{Word, words};
 use super::{Ddl, LayoutVersion};
 use crate::ColumnLayout;
 
-/// Returns the way in which a statement changed the existing rows of a table, if it did.
+/// Returns a description of how a DDL statement changed a table's existing rows without change
+/// records, or `None` if it did not.
 ///
-/// `before` and `after` are the table's versions around the statement. `is_delivered` returns false
-/// for a column of `after` whose values consumers do not receive.
+/// `before` and `after` are the table's definitions before and after the statement. `is_delivered`
+/// returns false for columns whose values consumers do not receive.
 pub(crate) fn silent_change(
     ddl: &Ddl<'_>,
     before: &LayoutVersion,
@@ -62,10 +64,11 @@ fn fills_rows(clause: &[Word], sql: &str) -> bool {
     numbered.any(|(at, word)| word.is("IDENTITY") || word.is("DEFAULT") && !is_null(at + 1))
 }
 
-/// Returns true if the values of a column read the same after its definition has changed.
+/// Returns true if changing a column's definition from `old` to `new` leaves its existing values
+/// unchanged.
 ///
-/// Oracle rejects most lossy conversions unless the column is empty. It pads fixed-length text to a
-/// new length.
+/// Oracle rejects most lossy conversions unless the column is empty. However, it pads CHAR and
+/// NCHAR values when their length changes.
 fn keeps_values(old: &ColumnLayout, new: &ColumnLayout) -> bool {
     match (old.column_type(), new.column_type()) {
         (_, ColumnType::Char | ColumnType::Nchar) => {

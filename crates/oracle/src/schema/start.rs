@@ -8,7 +8,8 @@ use super::key::Key;
 use super::versions::{LayoutVersion, Layouts, TableVersions, move_position};
 use crate::{Code, Cursor, Marks, OracleError, Scn, TableLayout, TableName};
 
-/// The time of a table's last DDL, plus [`TIME_SLACK_US`](super::TIME_SLACK_US).
+/// The SCN of a table's last DDL statement, if Oracle can still derive it from the statement's
+/// time. [`TIME_SLACK_US`](super::TIME_SLACK_US) is added to that time as a safety margin.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LastDdl {
     /// The table's last DDL is too old for the database to map its time to an SCN (ORA-08180). It
@@ -24,13 +25,15 @@ impl LastDdl {
     }
 }
 
-/// The redo that was passed over before a start, and with it any DDL.
+/// Describes which redo, if any, was skipped before this task start. DDL statements in skipped redo
+/// are never mined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Skipped {
     Nothing,
     /// An operator moved the offset forward from this SCN.
     From(Scn),
-    /// There is no offset, so any DDL since the stored layouts is skipped.
+    /// No offset is stored, so the DDL statements since the table definitions were stored are not
+    /// mined.
     Unknown,
 }
 
@@ -47,11 +50,11 @@ enum LayoutDecision {
 }
 
 impl Layouts {
-    /// Loads the stored layout versions at startup.
+    /// Loads the stored versions of the table definitions at startup.
     ///
-    /// A version that begins after `resume` is dropped if its record key no longer agrees with the
-    /// configured key rules. The layout is then read from the dictionary again when the version's
-    /// DDL statement is mined.
+    /// A version is discarded if it begins after `resume` and its record key conflicts with the
+    /// current key settings. That version is recreated from the data dictionary when its DDL
+    /// statement is mined again.
     pub fn restore(&mut self, stored: impl IntoIterator<Item = LayoutVersion>, resume: &Cursor) {
         for mut version in stored {
             version.adopt_ids();
@@ -135,11 +138,12 @@ impl Layouts {
     }
 }
 
-/// Decides whether to keep a table's stored layout or to use the layout in the dictionary.
+/// Decides whether to keep a table's stored definition or to switch to the definition in the data
+/// dictionary.
 ///
 /// A different record key is accepted, because the configuration may have changed. Different
-/// columns are accepted if the position has no redo addresses, because an operator then set it and
-/// earlier DDL does not matter.
+/// columns are accepted if an operator set the position manually, which shows in its lack of redo
+/// addresses.
 fn verdict(
     current: &LayoutVersion,
     layout: &TableLayout,

@@ -27,8 +27,8 @@ pub struct LayoutVersion {
     /// Position of the DDL that created this version. `None` if it was read from the dictionary at
     /// startup.
     pub ddl: Option<RedoPoint>,
-    /// Whether the dictionary was read before any later DDL on the table. If not, rows up to the
-    /// next version may have a different layout.
+    /// Whether this definition was read from the data dictionary before any further DDL changed the
+    /// table. If false, the definition may be newer than the rows that it is used to decode.
     pub is_exact: bool,
     /// The columns, ordered as in [`TableLayout::columns`].
     pub columns: Vec<ColumnLayout>,
@@ -142,7 +142,8 @@ impl TableVersions {
         held.or_else(|| self.all.first())
     }
 
-    /// Drops the versions that no row from the cursor on needs.
+    /// Removes the table definitions that were superseded before `resume`, because no redo read
+    /// from there on needs them.
     fn prune(&mut self, resume: &Cursor) {
         let Some(oldest) = self.held_at(resume).map(|version| version.number) else { return };
         self.all.retain(|version| version.number >= oldest);
@@ -162,7 +163,8 @@ pub struct Layouts {
     /// kept until the new name has its own version.
     pub(crate) renamed: BTreeMap<TableName, Arc<LayoutVersion>>,
     pub(super) objects: ObjectHistory,
-    /// The redo that was passed over before this start.
+    /// The redo that was skipped before this task start, for example because an operator moved the
+    /// offset forward.
     pub(crate) skipped: Skipped,
 }
 
@@ -208,8 +210,8 @@ impl Layouts {
         found.ok_or_else(|| not_stored(table, number))
     }
 
-    /// Returns the newest version that began at or before `scn`. Used for rows that LogMiner
-    /// decoded with an older dictionary, because the current one does not match them.
+    /// Returns the version of a table's definition that was valid at `scn`. It is used for older
+    /// rows that LogMiner decoded with a data dictionary stored in the redo.
     ///
     /// # Errors
     /// Fails with CDC-6001 if there is no such version, or it is not exact.
@@ -253,10 +255,10 @@ impl Layouts {
         columns.any(|column| self.withholds(version, &column.name))
     }
 
-    /// Drops the layout versions that no redo row at or after `resume` can use.
+    /// Removes the table definitions that were superseded before `resume`.
     ///
-    /// The caller must choose `resume` early enough to cover the rows of earlier transactions that
-    /// are still kept elsewhere.
+    /// The caller must choose `resume` early enough that no change still held elsewhere refers to a
+    /// removed definition.
     pub fn prune(&mut self, resume: &Cursor) {
         self.tables.values_mut().for_each(|versions| versions.prune(resume));
     }

@@ -30,7 +30,8 @@ pub enum ErrorClass {
     OutOfMemory,
     /// The undo data needed to read a table as of an earlier SCN no longer exists.
     SnapshotTooOld,
-    /// The table was changed just before the SCN of the read.
+    /// The table's definition changed too close to the requested SCN, so Oracle cannot read the
+    /// table as of that SCN (ORA-01466).
     TableChanged,
     /// The database does not match the configuration, or the driver does not support it.
     Unfit,
@@ -203,7 +204,7 @@ pub struct MiningStart {
     pub dictionary: Dictionary,
 }
 
-/// The lower bound on the addresses of one thread's rows in a query.
+/// The redo address from which a LogMiner query returns the rows of one redo thread.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RowMark {
     /// The redo thread. `None` matches any thread, for a position that names none.
@@ -230,8 +231,8 @@ pub struct RowQuery {
     /// because Oracle creates interval and automatic list partitions without a DDL statement in the
     /// redo.
     pub tables: Vec<TableName>,
-    /// The SCN below which the query also selects changes to objects that are missing from the data
-    /// dictionary. LogMiner gives such rows no table name.
+    /// Below this SCN, the LogMiner query also selects changes to dropped objects. Such rows have
+    /// no table name, but may belong to a captured table.
     pub unnamed_until: Scn,
     /// Users whose changes and transactions are left out.
     pub excluded_users: Vec<String>,

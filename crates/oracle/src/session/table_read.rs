@@ -30,7 +30,8 @@ pub enum TableRows<'a> {
         frontier: &'a [String],
         /// An SQL condition that the rows must meet.
         condition: Option<&'a str>,
-        /// The most rows that the caller expects to take. It limits only how far a session reads ahead.
+        /// The maximum number of rows that the caller expects to consume. It limits prefetching,
+        /// not the query's result.
         limit: usize,
     },
     /// The rows that have these column values. Each value is the text of its literal in LogMiner's

@@ -3,7 +3,8 @@
 use highwater_connector::Config;
 use sha2::{Digest as _, Sha256};
 
-/// Keys that affect which changes of a transaction are captured, or their number.
+/// The configuration keys that affect which changes of a transaction are captured, and thus the
+/// index of each change.
 const COUNTED: [&str; 7] = [
     "cdc.database.pdbs",
     "cdc.tables.include",
@@ -14,9 +15,11 @@ const COUNTED: [&str; 7] = [
     "cdc.on.decode.error",
 ];
 
-/// Version of the event numbering. Change it when a release finds different events in the same
-/// redo. A transaction that was partly delivered before the upgrade is then delivered again in
-/// full, instead of being resumed at a wrong index.
+/// Version of the scheme that numbers the changes within a transaction.
+///
+/// Increment it if a new release derives different changes from the same redo. A partly delivered
+/// transaction is then delivered again in full after the upgrade, instead of resuming at the wrong
+/// change.
 const NUMBERING: &str = "2";
 
 /// Returns a hash of all settings that affect the events of a transaction.

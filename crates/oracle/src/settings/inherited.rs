@@ -1,6 +1,8 @@
-//! Keys accepted for compatibility with OSO's Kafka Connect connector. Some have no effect, and
-//! others support only the value that matches Highwater's behavior. Any other value is rejected,
-//! because the user would not get what they expect.
+//! Configuration keys that are accepted for compatibility with OSO's Oracle connector for Kafka
+//! Connect.
+//!
+//! Some of these keys are ignored. The others accept only values that match Highwater's behavior,
+//! so that no setting is silently disregarded.
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
 

@@ -16,7 +16,8 @@ const SID: &str = "cdc.database.sid";
 const PDBS: &str = "cdc.database.pdbs";
 const TABLES: &str = "cdc.tables.include";
 
-/// The pattern for the PDB or the owner in a table's name, with its dot.
+/// A regular expression that matches any PDB or owner name in a qualified table name, including the
+/// dot after it.
 const ANY_PART: &str = r"[^.]*\.";
 
 /// The URL syntax of this source.

@@ -186,8 +186,8 @@ fn hinted(value: Value) -> Value {
     members.into()
 }
 
-/// Returns the JSON members for a write to a large object, XML document or extended string. They
-/// identify the table row, and `said` is added as one more member.
+/// Returns the JSON output for a redo row that writes a large object, XML document or extended
+/// string. The output identifies the table row, and includes `said` as an additional field.
 fn written(op: &str, row: Option<&WrittenRow<'_>>, said: (&str, Value)) -> Members {
     let owner = row.map(|row| row.owner.as_ref());
     let mut members = members(op, owner, row.map(|row| row.table.as_ref()));

@@ -1,5 +1,5 @@
-//! Literals that end at the last quote of their text. Their end is unambiguous, even if the quotes
-//! inside are not doubled.
+//! Parses string literals that extend to the last quote of the SQL text. Such a literal can be read
+//! even if LogMiner did not escape the quotes inside it.
 
 use std::borrow::Cow;
 
@@ -8,11 +8,11 @@ use memchr::memchr_iter;
 use super::error::StatementError;
 use super::scanner::Quoted;
 
-/// Returns the unescaped text of the literal in a piece of an XML document or extended string.
+/// Returns the text of a string literal that contains part of an XML document or extended string.
 ///
-/// LogMiner may or may not double the quotes inside such a literal. The interpretation whose length
-/// equals the declared `amount` is used. If `amount` is absent or matches neither, a doubled quote
-/// is read as one quote, as in SQL.
+/// LogMiner does not always escape quotes in such a literal, so `''` may mean one quote or two.
+/// This function picks the reading whose length equals `amount`, the length that the redo declares.
+/// If that does not decide the question, `''` is read as one quote.
 pub(super) fn meant(
     written: Quoted<'_>,
     amount: Option<u64>,

@@ -204,7 +204,7 @@ fn called<'a>(
     }
 }
 
-/// The words that a value may begin with.
+/// The SQL functions and keywords with which a column value can begin in redo SQL.
 #[derive(Clone, Copy)]
 enum Function {
     Unsupported,

@@ -33,7 +33,8 @@ impl<'a> Closing<'a> {
         Self { list: List::Values, alias: None }
     }
 
-    /// Returns true if a literal can end at the scanner's position.
+    /// Returns true if the text at the scanner's position is what LogMiner writes after a column
+    /// value. The preceding quote is then taken as the end of the string literal.
     pub(super) fn closes(self, mut behind: Scanner<'a>, in_call: bool) -> bool {
         if in_call && !behind.eat(b')') {
             return false;

@@ -6,7 +6,8 @@ use memchr::memchr;
 /// `memchr` costs about as much as searching this many.
 const PIECES: usize = 2;
 
-/// A 16-byte piece of text. Most names fit in one, so the search does not branch on their length.
+/// A block of 16 bytes that is searched in one operation. Most column names fit in one block, which
+/// avoids a loop over their bytes.
 type Piece = [u8; 16];
 
 const ONES: u128 = u128::from_ne_bytes([0x01; 16]);

@@ -11,13 +11,15 @@ use crate::engine::{Engine, Stopped};
 /// The counters that the task and the engine's thread share.
 #[derive(Debug, Default)]
 pub(super) struct BarrierCounters {
-    /// The number of the newest barrier.
+    /// The sequence number of the newest barrier. A barrier is a request to deliver all changes
+    /// committed so far.
     requested: AtomicU64,
     /// The number of the newest barrier whose records the engine has sent to the task.
     passed: AtomicU64,
     /// The number of items that the engine has sent to the task.
     sent: AtomicU64,
-    /// The value of `sent` when the engine passed the barrier.
+    /// The number of items that the engine had sent to the task when it completed the last barrier
+    /// (a request to deliver all committed changes).
     covered: AtomicU64,
 }
 
@@ -30,19 +32,22 @@ impl BarrierCounters {
         self.sent.fetch_add(items as u64, Ordering::SeqCst);
     }
 
-    /// Returns true if the newest barrier is complete once the task has returned this many items.
+    /// Returns true if the task has delivered all changes that were committed before the newest
+    /// barrier request. `returned` is the number of items that the task has returned to the worker.
     pub(super) fn is_passed(&self, returned: u64) -> bool {
         self.passed.load(Ordering::SeqCst) == self.requested.load(Ordering::SeqCst)
             && self.covered.load(Ordering::SeqCst) <= returned
     }
 }
 
-/// The progress of the newest barrier, on the engine's thread.
+/// The engine thread's state for the newest barrier, which is a request to deliver all changes
+/// committed so far.
 pub(super) struct Barrier {
     counters: Arc<BarrierCounters>,
     /// The number of the barrier to which `end` belongs.
     number: u64,
-    /// The database's SCN after the request, until the barrier is passed.
+    /// The SCN before which all commits must be delivered to complete the current barrier request.
+    /// `None` if no request is in progress.
     end: Option<Scn>,
 }
 
@@ -51,12 +56,14 @@ impl Barrier {
         Self { counters, number: 0, end: None }
     }
 
-    /// Returns the number of a barrier that was requested and has not begun.
+    /// Returns the sequence number of a new barrier (a request to deliver all committed changes)
+    /// that the engine has not started on yet.
     pub(super) fn waiting(&self) -> Option<u64> {
         Some(self.counters.requested.load(Ordering::SeqCst)).filter(|number| *number != self.number)
     }
 
-    /// Begins a barrier. The engine must have handled all signals that precede its request.
+    /// Starts a barrier by reading the SCN up to which commits must be delivered. The engine must
+    /// first handle all signals that were sent before the barrier was requested.
     pub(super) fn begin<O: RecordOutput>(
         &mut self,
         number: u64,
@@ -66,7 +73,8 @@ impl Barrier {
         Ok(())
     }
 
-    /// Completes the barrier if the engine has sent everything that it covers.
+    /// Marks the current barrier request as complete if the engine has sent all changes that were
+    /// committed before the request.
     pub(super) fn advance<O: RecordOutput>(&mut self, engine: &Engine<O>) {
         if self.end.take_if(|end| engine.has_delivered_before(*end)).is_some() {
             let counters = &self.counters;

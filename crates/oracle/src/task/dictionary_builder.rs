@@ -1,5 +1,5 @@
-//! Builds dictionaries into the redo, if configured. A build takes minutes, so it has its own
-//! thread and session.
+//! Periodically writes a copy of the data dictionary into the redo logs, if configured. This takes
+//! minutes, so it runs on its own thread and database session.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};

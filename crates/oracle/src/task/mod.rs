@@ -191,7 +191,8 @@ impl SourceTask for OracleTask {
         self.progress().map(|progress| progress.stale_tables).unwrap_or_default()
     }
 
-    /// Starts a barrier, except with `cdc.snapshot.mode=snapshot_only`, which reads no changes.
+    /// Asks the engine to deliver all changes committed so far. Does nothing with
+    /// `cdc.snapshot.mode=snapshot_only`, which reads no changes.
     fn request_barrier(&mut self) -> bool {
         self.engine.iter().for_each(|engine| engine.barriers.request());
         self.settings.snapshot.mode != SnapshotMode::Only

@@ -1,4 +1,5 @@
-//! The oldest open work of each redo thread, from which a restart has to read.
+//! Tracks, for each redo thread, the earliest redo that open transactions need. A restart must
+//! resume reading there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +11,10 @@ pub(super) struct OpenBounds {
     threads: BTreeMap<RedoThread, ThreadBounds>,
 }
 
-/// The starting points of one thread's open transactions. The lowest SCN and the lowest address may
-/// belong to different transactions, because redo that Oracle buffers in a private strand reaches
-/// the log late, under its old SCN.
+/// The first redo positions of the open transactions in one redo thread.
+///
+/// SCNs and redo addresses are tracked separately. Oracle may write redo to the log out of SCN
+/// order, so the lowest SCN and the lowest address may belong to different transactions.
 #[derive(Debug, Default)]
 struct ThreadBounds {
     scns: BTreeSet<(Scn, TransactionKey)>,

@@ -306,9 +306,8 @@ impl Buffer {
     }
 }
 
-/// The START rows of transactions that may be open, by undo slot. A slot serves one transaction at
-/// a time, so a later START shows that the earlier transaction has ended, even if its end was not
-/// read.
+/// The START row of the newest transaction in each undo slot. A slot is used by one transaction at
+/// a time, so a new START row replaces the entry of a transaction that has ended.
 #[derive(Debug, Default)]
 struct Starts(HashMap<TransactionKey, (u32, Start)>);
 

@@ -22,17 +22,15 @@ pub struct Start {
     pub session: ClientSession,
 }
 
-/// An open transaction that has captured row changes.
+/// An open transaction with its buffered changes and undo rows.
 ///
-/// # Journaling
-/// A transaction's frames are all its changes and undos in the order in which they were added,
-/// including changes that were later undone. [`frames_to_journal`](Self::frames_to_journal) returns
-/// those added since the last flush, and `Buffer::journaled` marks them all as journaled.
-/// `Buffer::restore` rebuilds the same transaction from them in the same order, so an undo needs no
-/// resolved target.
+/// A long transaction is copied to the journal topic.
+/// [`frames_to_journal`](Self::frames_to_journal) returns the changes and undo rows that have not
+/// been copied yet, and `Buffer::journaled` marks them as copied. Undone changes are copied too, so
+/// that `Buffer::restore` can rebuild the transaction by replaying everything in order.
 ///
-/// Journaled frames do not hold the position back. The transaction holds it only at its first
-/// unjournaled frame, and not at all while there is none, however long it is idle.
+/// A restart needs the transaction's redo only from the first row that has not been copied. If all
+/// rows have been copied, the transaction does not keep the offset from advancing.
 #[derive(Debug)]
 pub struct Entry {
     key: TransactionKey,
@@ -42,7 +40,8 @@ pub struct Entry {
     last: RedoPoint,
     /// The ROWID of the last row that was added.
     last_row_id: String,
-    /// One span per redo thread. There is almost always only one.
+    /// The range of this transaction's redo in each redo thread. A transaction almost always uses
+    /// only one thread.
     spans: Vec<Span>,
     log: FrameLog,
     survivors: UndoResolver,
@@ -207,7 +206,8 @@ impl Entry {
         self.spans.iter().filter_map(|span| span.bound)
     }
 
-    /// Returns true if a restart must read this transaction's rows from `thread`.
+    /// Returns true if a restart must reread some of this transaction's redo in the redo thread
+    /// `thread`.
     pub(super) fn is_bound_in(&self, thread: RedoThread) -> bool {
         self.bounds().any(|bound| bound.thread == thread)
     }

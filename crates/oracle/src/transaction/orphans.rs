@@ -39,8 +39,8 @@ pub struct OpenInDatabase<'a> {
     pub scn: Scn,
 }
 
-/// A buffered transaction that may be an orphan: the database no longer lists it, but its COMMIT or
-/// ROLLBACK was not found in the redo that must contain it.
+/// A buffered transaction that may be orphaned. The database no longer lists it as open, but the
+/// redo up to that time has no COMMIT or ROLLBACK for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Suspect {
     /// The transaction.
@@ -57,8 +57,8 @@ pub struct OrphanWatch {
     checked: Instant,
     /// Buffered transactions that the database did not list at the last check.
     absent: HashMap<TransactionKey, Absence>,
-    /// Transactions that the database did not list at the last check, and that have a change
-    /// waiting for its large objects.
+    /// Transactions that have a partly assembled large object change, and that the database did not
+    /// list as open at the last check.
     absent_waiting: HashMap<TransactionKey, Absence>,
 }
 
@@ -87,11 +87,12 @@ impl OrphanWatch {
         now.saturating_duration_since(self.checked) >= self.settings.interval
     }
 
-    /// Returns the transactions in `waiting` for which no more redo can arrive.
+    /// Returns the transactions in `waiting` that the database no longer has, so that no more of
+    /// their redo can arrive.
     ///
-    /// Each transaction in `waiting` has a change whose large objects are incomplete. Such a change
-    /// is in neither the buffer nor the journal. Unless it is dropped, it keeps the position from
-    /// advancing forever.
+    /// `waiting` contains the transactions with a partly assembled large object change. The caller
+    /// must discard the change of each returned transaction. Otherwise that change would keep the
+    /// offset from advancing forever.
     pub fn abandoned(
         &mut self,
         database: OpenInDatabase<'_>,
@@ -112,9 +113,11 @@ impl OrphanWatch {
         entry.age(now) > self.settings.interval
     }
 
-    /// Runs a check and returns the possible orphans. `mined` is the first unread SCN, the lowest
-    /// of all threads. A returned transaction with a known client session is an orphan only if that
-    /// session is gone.
+    /// Returns the buffered transactions that may be orphaned. `mined` is the SCN up to which all
+    /// redo threads have been read.
+    ///
+    /// If a returned transaction has a known client session, the caller must also check that the
+    /// session no longer exists.
     pub fn check<'a>(
         &mut self,
         database: OpenInDatabase<'_>,

@@ -1,8 +1,8 @@
-//! Removes partly undone large object changes whose table rows no longer exist.
+//! Removes large object changes to table rows whose INSERT was rolled back to a savepoint.
 //!
-//! A large object change may consist of several `DBMS_LOB` calls, so an undo row does not remove
-//! it. The change is kept with unavailable values (downgraded). If the insert of the table row was
-//! undone too, all of those calls were undone.
+//! One large object change may combine several `DBMS_LOB` calls, and an undo row reverses only one
+//! call. An undone change is therefore normally kept, with its values marked as unavailable. If the
+//! row's INSERT was undone too, all of the calls were undone, and the change can be removed.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -16,8 +16,7 @@ use crate::{OracleError, Verb};
 /// transaction's log.
 const CHANGES_PER_PASS: u64 = if cfg!(test) { 2 } else { 1 << 16 };
 
-/// Removes the large object changes that may be only partly undone (downgraded), if the insert of
-/// their row was rolled back too.
+/// Removes the partly undone large object changes of each table row whose INSERT was also undone.
 pub(super) fn sweep(fates: &mut UndoStates, log: &impl Blocks) -> Result<(), OracleError> {
     if fates.downgraded() == 0 {
         return Ok(());
@@ -82,11 +81,11 @@ impl RowHistory {
         }
     }
 
-    /// Handles the undo of an insert by removing the insert and the table row's later large object
-    /// changes.
+    /// Handles the undo of an INSERT. Removes the INSERT and the later large object changes from
+    /// this table row's history.
     ///
-    /// An insert with a placeholder ROWID is not recorded in this history. The large object changes
-    /// are then removed back to the start of the history or to the last delete.
+    /// The history lacks the INSERT if its real ROWID was unknown. In that case, all large object
+    /// changes since the row's last DELETE, or since the start of the history, are removed.
     fn undo_insert(&mut self, fates: &mut UndoStates) {
         while let Some(Event::Downgraded(number)) = self.0.last() {
             fates.remove(*number);

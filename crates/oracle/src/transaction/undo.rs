@@ -1,8 +1,9 @@
-//! Undo rows, and the rules that match them to earlier changes of their transaction.
+//! Undo rows, and the rules that match each one to the change that it reverses.
 //!
-//! A rollback to a savepoint, or of one failed statement, undoes changes from the newest to the
-//! oldest. Each undo is a row with the inverse verb and the ROWID of the changed row. Its redo
-//! address does not refer to the change, so the match relies on the ROWID and the order.
+//! Oracle writes undo rows when it rolls back to a savepoint or rolls back a failed statement. They
+//! reverse the changes from the newest to the oldest. An undo row has the opposite operation, such
+//! as DELETE for an INSERT, and the ROWID of the changed row. It has no other reference to the
+//! change, so matching relies on the ROWID and the order.
 
 use std::sync::Arc;
 
@@ -68,27 +69,29 @@ pub(super) struct ChangeKey {
 pub(super) enum UndoEffect {
     /// The undo row reverses the newest remaining change to its table row.
     Takes,
-    /// The undo row reverses an earlier change to the same table row. That restores the table row
-    /// to a state before the newest change, so the newest change is removed too.
+    /// The undo row reverses an older change to the same table row. The newest change to that row
+    /// must then have been rolled back too, so it is also removed.
     Voids,
-    /// The undo row belongs to a large object change that an earlier undo row already affected, and
-    /// has no effect.
+    /// The undo row is ignored, because it is an additional undo row for a large object change that
+    /// was already undone.
     Surplus,
 }
 
 impl Undo {
-    /// Returns true if this undo row reverses `newest`, the transaction's newest remaining change,
-    /// when that change lacks its real ROWID. The two are then matched by table and operation.
+    /// Returns true if this undo row reverses `newest` although the ROWID of `newest` is unknown.
+    ///
+    /// `newest` is the transaction's last change that has not been undone. Without a ROWID, the
+    /// match uses only the table and the operation.
     pub(super) fn takes_placeholder(&self, newest: &ChangeKey) -> bool {
         lacks_row_id(newest) && newest.table == self.table && newest.verb.inverse() == self.verb
     }
 }
 
-/// Returns the effect of an undo row on the newest remaining change to the same table row. `undo`
-/// and `newest` are the operations of the undo row and the change.
+/// Decides how an undo row affects the newest remaining change to the same table row. `undo` is the
+/// undo row's operation, and `newest` is the change's operation.
 ///
-/// An UPDATE never undoes an INSERT or a DELETE. Several calls on a large object form one change
-/// with several undo rows, and the leftover undo rows would otherwise remove the table row itself.
+/// An undo row of type UPDATE never reverses an INSERT or a DELETE. One large object change can
+/// have several such undo rows, and the extra ones must not remove the row's INSERT.
 pub(super) fn verdict(undo: Verb, newest: Verb) -> UndoEffect {
     if newest.inverse() == undo {
         UndoEffect::Takes

@@ -1,9 +1,10 @@
-//! Resolves a transaction's undo rows to its changes, with bounded memory however many there are.
+//! Matches a transaction's undo rows to the changes that they reverse, using a bounded amount of
+//! memory.
 //!
-//! Rollbacks undo changes from the newest to the oldest, so an undo almost always refers to the
-//! newest remaining change, and only the end of the log is cached. An undo of an older change waits
-//! until that change is the newest remaining one, or until the commit. Undos of different rows are
-//! independent, so waiting does not change the result.
+//! Oracle undoes changes from the newest to the oldest, so only the newest changes are cached. An
+//! undo row for an older change is queued until that change becomes the newest or the transaction
+//! commits. The delay does not affect the result, because undo rows for different table rows are
+//! independent.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -68,8 +69,8 @@ pub(super) struct UndoResolver {
     /// Cache of the newest remaining changes. It is filled only when an undo needs it.
     newest: Option<Newest>,
     waiting: Waiting,
-    /// ROWID of the large object change that the last undo row affected, while further undo rows
-    /// for it may follow.
+    /// The ROWID of the large object change that the previous undo row reversed. Directly following
+    /// undo rows with this ROWID belong to the same change.
     downgraded: Option<Box<str>>,
 }
 
@@ -154,11 +155,10 @@ impl UndoResolver {
         }
     }
 
-    /// Handles an undo row that does not match the newest remaining change.
+    /// Handles an undo row that does not match the transaction's newest remaining change.
     ///
-    /// The row may directly follow the undo of a large object change to the same table row. It then
-    /// reverses another `DBMS_LOB` call of that change. Any other undo row is kept until an older
-    /// change matches it.
+    /// If the previous undo row reversed a large object change to the same table row, this undo row
+    /// belongs to that change too. Otherwise it is queued until an older change matches it.
     fn older(
         &mut self,
         undo: &Undo,
@@ -175,8 +175,8 @@ impl UndoResolver {
         if self.waiting.count > WAITING { self.settle_waiting(log) } else { Ok(()) }
     }
 
-    /// Removes and returns the newest cached change that remains after the waiting undo rows are
-    /// applied.
+    /// Removes and returns the transaction's newest change that has not been undone. Queued undo
+    /// rows are applied to the cached changes first.
     fn surface(&mut self, log: &impl Blocks) -> Result<Option<ChangeKey>, OracleError> {
         while let Some(top) = self.pop(log)? {
             if self.stands(&top) {
@@ -228,9 +228,10 @@ impl UndoResolver {
         true
     }
 
-    /// Undoes a change. A change made through a large object locator is instead kept with
-    /// unavailable values, because it may consist of several `DBMS_LOB` calls and an undo row
-    /// reverses only one.
+    /// Marks a change as undone.
+    ///
+    /// A change made with `DBMS_LOB` calls is kept instead, with its large object values marked as
+    /// unavailable. It may combine several calls, and an undo row reverses only one of them.
     fn take(&mut self, key: &ChangeKey) {
         match key.image {
             Image::Statement => self.fates.remove(key.number),
@@ -238,7 +239,8 @@ impl UndoResolver {
         }
     }
 
-    /// Determines the final state of every change.
+    /// Matches all remaining undo rows to their changes, so that it is final which of the
+    /// transaction's changes were undone.
     pub(super) fn settle(&mut self, log: &impl Blocks) -> Result<(), OracleError> {
         self.settle_waiting(log)?;
         sweep(&mut self.fates, log)
@@ -291,8 +293,8 @@ impl Waiting {
         self.count += 1;
     }
 
-    /// Finds the first waiting undo row that follows a change and has the same ROWID. Returns its
-    /// index in that ROWID's queue, and its operation.
+    /// Finds the first queued undo row that was written after the change `key` and has the same
+    /// ROWID. Returns the undo row's index in the queue for that ROWID, and its operation.
     fn first_for(&self, key: &ChangeKey) -> Option<(usize, Verb)> {
         let row = self.rows.get(&key.row_id)?;
         let place = row.partition_point(|undo| undo.changes <= key.number);

@@ -262,9 +262,8 @@ async fn task_stops_promptly_while_the_database_is_unreachable() {
     stop.await.expect("the engine ends before the shutdown timeout");
 }
 
-/// Checks that a `reconnected` event has the commit and event index of the change before it. If its
-/// position covered the whole commit too early, a crash after the event would lose the remaining
-/// changes.
+/// Checks that a `reconnected` event does not advance the offset beyond the change delivered before
+/// it. Otherwise a crash after the event would lose the rest of that change's transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reconnect_during_a_transaction_is_reported_after_it() {
     let simulation = Simulation::at(SimulationSettings::seeded(3).with(Quirk::LobPieces), 200);

@@ -1,4 +1,5 @@
-//! The Oracle source over the simulated database, and its statement decoder.
+//! Integration tests of the Oracle source against a simulated database, and tests of its redo SQL
+//! parser.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, reason = "tests")]
 

@@ -1,4 +1,5 @@
-//! Reads the [`Inventory`], and probes the tables whose files changed.
+//! Reads the database's tables and the publication from the catalog into an [`Inventory`]. Also
+//! queries tables to find out whether they are empty or were rewritten.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,8 +15,8 @@ use crate::name::TableName;
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::{Autocreate, Settings, SnapshotMode};
 
-/// Maximum number of a table's rows that are examined to find out whether any row predates a
-/// rewrite.
+/// The maximum number of rows that are examined to find out whether a table with a new data file
+/// still has its old rows.
 const PROBED_ROWS: u32 = 100_000;
 
 impl Catalog {
@@ -153,8 +154,10 @@ impl Catalog {
         }
     }
 
-    /// Examines whether a partition had rows when it was attached. `readable` is the partition, or
-    /// a table above it through which the user may read it.
+    /// Checks whether a partition already had rows when it was attached to its parent.
+    ///
+    /// The query reads the table `readable`. That is the partition itself, or a parent on which the
+    /// database user has the SELECT privilege.
     pub(crate) async fn rows_since_attachment(
         &self,
         partition: &Table,
@@ -200,11 +203,12 @@ impl Catalog {
     }
 }
 
-/// Query that lists the database's tables.
+/// SQL query that lists the database's tables.
 ///
-/// The catalog row of the system column `ctid` is never updated, so it dates the table's creation.
-/// A rename or a move to another schema updates the row type, and attaching or detaching updates
-/// every column.
+/// The query learns a table's history from the `xmin` of catalog rows. The row of the system column
+/// `ctid` is never updated, so its `xmin` is the transaction that created the table. Renaming the
+/// table, or moving it to another schema, updates the row of its row type. Attaching or detaching a
+/// partition updates the row of every column.
 const TABLES: &str = "
     SELECT c.oid, n.nspname::text, c.relname::text, c.relkind = 'p',
            c.relpersistence = 'p' OR c.relkind = 'p', c.relreplident::text, c.relnatts,
@@ -264,8 +268,10 @@ const SCHEMAS: &str = "
     SELECT n.nspname::text, s.oid::text || ':' || s.xmin::text
     FROM pg_publication_namespace s JOIN pg_namespace n ON n.oid = s.pnnspid WHERE s.pnpubid = $1";
 
-/// Query that lists the parts of user-defined types. Each row is a type with a label, an inner
-/// type, or both. The row types of tables are left out.
+/// SQL query for the enum labels, field names and nested types of each user-defined type. The row
+/// types of tables are left out.
+///
+/// Each result row has a type's OID, together with a label, a nested type, or both.
 const TYPES: &str = "
     SELECT enumtypid, oid, enumlabel::text, NULL::oid FROM pg_enum
     UNION ALL SELECT c.reltype, 0, a.attnum::text, a.atttypid
@@ -275,8 +281,10 @@ const TYPES: &str = "
     WHERE i.oid >= 16384 AND (i.typrelid = 0 OR i.typrelid IN (SELECT oid FROM pg_class WHERE relkind = 'c'))
     ORDER BY 1, 2, 3";
 
-/// Query for the transaction that last changed each enum label and each field of a composite type.
-/// The last value says whether that happened after the type was created.
+/// SQL query for the transaction that last changed each enum label and each field of a composite
+/// type.
+///
+/// The last result column is true if that change happened after the type was created.
 const TYPE_VERSIONS: &str = "
     SELECT t.oid, p.label, p.writer::text::oid, NOT (p.writer = t.xmin AND p.command = t.cmin)
     FROM (SELECT enumtypid AS type, enumlabel::text AS label, xmin AS writer, cmin AS command FROM pg_enum

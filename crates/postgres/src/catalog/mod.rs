@@ -1,4 +1,6 @@
-//! Queries over an ordinary connection. Uses `client`, and fills the types of `inventory` and `preflight`.
+//! SQL queries that run on a regular (non-replication) connection.
+//!
+//! The results are returned as the types that the `inventory` and `preflight` modules define.
 
 pub(crate) mod inventory;
 pub(crate) mod relation;
@@ -18,16 +20,17 @@ use tokio_postgres::{Client, Row, Statement};
 use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
 use crate::error::{code, from_login, from_query, unreadable};
 
-/// An ordinary connection to the database.
+/// A regular SQL connection to the database, as opposed to a replication connection.
 pub(crate) struct Catalog {
     client: Client,
     driver: JoinHandle<()>,
     login: Login,
     /// `server_version_num`, such as 150018.
     version: i32,
-    /// Whether the database is in `SQL_ASCII`, and so can hold bytes that are not text.
+    /// Whether the database encoding is `SQL_ASCII`, which allows invalid bytes in text values.
     is_raw: bool,
-    /// Prepared statements by their text. Planning a catalog query costs more than running it.
+    /// A cache of prepared statements, keyed by SQL text. It avoids repeated planning, which costs
+    /// more than running a catalog query.
     statements: Mutex<HashMap<String, Statement>>,
 }
 
@@ -37,7 +40,8 @@ impl Drop for Catalog {
     }
 }
 
-/// Oldest supported server version. It added partitioned tables in publications, and `wal_status`.
+/// The oldest supported server version, PostgreSQL 13. It is the first version that can publish
+/// partitioned tables and that reports a slot's `wal_status`.
 const MIN_SERVER_VERSION: i32 = 130_000;
 
 type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
@@ -130,7 +134,8 @@ impl Catalog {
         self.answer(doing, self.client.batch_execute(sql)).await
     }
 
-    /// Runs a query whose text is fixed, and keeps it prepared.
+    /// Runs a query as a prepared statement, and caches the statement for later calls with the same
+    /// SQL text.
     async fn rows(
         &self,
         doing: &str,
@@ -159,7 +164,8 @@ impl Catalog {
         row.ok_or_else(|| unreadable(format!("{doing}: the server returned no row")))
     }
 
-    /// Runs a query that is built for one use. The server rejects more than one statement.
+    /// Runs a query without caching its prepared statement. The server rejects SQL text that
+    /// contains more than one statement.
     async fn once(&self, doing: &str, sql: &str) -> Result<Vec<Row>, ConnectorError> {
         self.answer(doing, self.client.query_typed(sql, &[])).await
     }
@@ -171,8 +177,11 @@ fn options() -> Vec<(&'static str, &'static str)> {
     SESSION_SETTINGS.into_iter().chain(own).collect()
 }
 
-/// Whether policies may hide rows of table `c` from the current user. All rows are visible if one permissive
-/// policy and every restrictive policy is `USING (true)`.
+/// SQL condition that is true if row-level security may hide rows of the table aliased `c` from the
+/// current user.
+///
+/// No row is hidden if at least one permissive policy, and every restrictive policy, is `USING
+/// (true)`.
 const HIDES_ROWS: &str = "
     CASE WHEN row_security_active(c.oid) THEN (
         SELECT (bool_or(polpermissive AND is_true) AND bool_and(polpermissive OR is_true)) IS NOT TRUE
@@ -182,12 +191,17 @@ const HIDES_ROWS: &str = "
                           WHERE CASE r WHEN 0 THEN true ELSE pg_has_role(r, 'USAGE') END)) p)
     ELSE false END";
 
-/// The record key of each table in `$1`: its index version, and the names, base types and collations
-/// of its columns. The last value says whether the index can serve an `ORDER BY` on those columns.
+/// SQL query for the key that identifies the rows of each table in `$1`.
 ///
-/// The key is the replica identity index or the primary key. Under Debezium's forms (`$2`) it is the
-/// primary key, or else the first unique index by name. An index that lets two rows share a value,
-/// because it is deferrable or has nullable columns, is never a key.
+/// The result has the version of the key's index, and the names, base types and collations of the
+/// key columns. The last result column is true if the index can serve an `ORDER BY` on the key
+/// columns.
+///
+/// If `$2` is false, the key is the replica identity index or the primary key. `$2` is true when
+/// Debezium's value formats are used. The key is then the primary key, or else the unique index
+/// whose name sorts first.
+///
+/// An index that is deferrable or has nullable columns allows duplicates, so it is never a key.
 const KEYS: &str = "
     SELECT DISTINCT ON (i.indrelid) i.indrelid, i.xmin::text::oid, k.names, k.types, k.collations, k.is_sorted
     FROM pg_index i JOIN pg_class c ON c.oid = i.indrelid JOIN pg_class x ON x.oid = i.indexrelid
@@ -211,16 +225,21 @@ const KEYS: &str = "
                ELSE i.indisprimary END
     ORDER BY i.indrelid, i.indisprimary DESC, x.relname";
 
-/// SQL condition that is true if column `a` is unchanged since the transaction that created its
-/// table. `born` is the table's column `ctid`. Storing a default also updates a column, in the
-/// command that stores the default.
+/// SQL condition that is true if the column aliased `a` has not been altered since its table was
+/// created.
+///
+/// The query must define `born` as the `pg_attribute` row of the table's `ctid` column, which is
+/// written only when the table is created. The catalog update by which PostgreSQL stores a column
+/// default does not count as an alteration.
 const IS_ORIGINAL: &str = "
     (a.xmin = born.xmin AND (a.cmin = born.cmin OR EXISTS (
         SELECT FROM pg_attrdef f WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum
         AND f.xmin = a.xmin AND f.cmin = a.cmin)))";
 
-/// The columns of the partition key of table `c`. NULL if the key has an expression, or if another
-/// database could compare its values differently.
+/// SQL expression for the partition key columns of the table aliased `c`.
+///
+/// It is NULL if the key contains an expression, or if a target database could compare the key's
+/// values differently from PostgreSQL.
 const PARTITION_KEY: &str = "
     (SELECT CASE WHEN bool_and(a.attnum IS NOT NULL AND o.opcdefault AND o.opcnamespace = 11
                                AND CASE k.partstrat WHEN 'r' THEN o.opcintype <> 'anyenum'::regtype
@@ -232,7 +251,8 @@ const PARTITION_KEY: &str = "
      LEFT JOIN pg_attribute a ON a.attrelid = k.partrelid AND a.attnum = k.partattrs[i]
      WHERE k.partrelid = c.oid)";
 
-/// The numbers of the columns that the stored generated column `a` reads, from release 15 on.
+/// SQL expression for the numbers (`attnum`) of the columns from which the stored generated column
+/// `a` is computed. Works on PostgreSQL 15 and later.
 const COMPUTED_FROM: &str = "
     CASE WHEN a.attgenerated <> 's' THEN '{}' ELSE ARRAY(
         SELECT d.refobjsubid::int2 FROM pg_attrdef f
@@ -240,7 +260,7 @@ const COMPUTED_FROM: &str = "
         WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum AND d.refclassid = 1259
           AND d.refobjid = a.attrelid AND d.refobjsubid <> a.attnum) END";
 
-/// The type of column `a` under its domains.
+/// SQL expression for the type of column `a`, with any domain resolved to its base type.
 const BASE_TYPE: &str = "
     (WITH RECURSIVE down AS (
          SELECT t.oid, t.typtype, t.typbasetype FROM pg_type t WHERE t.oid = a.atttypid

@@ -1,4 +1,5 @@
-//! Looks up the facts about a table that a Relation message leaves out.
+//! Queries the catalog for the details of a table that pgoutput's Relation message omits, such as
+//! its parents and its column numbers.
 
 use std::time::Duration;
 
@@ -17,13 +18,15 @@ use crate::schema::partition::Place;
 use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::{CatalogColumn, TableFacts};
 
-/// The longest wait for streamed DDL to become visible in the catalog.
+/// The maximum time to wait for a DDL transaction that the replication stream has already sent to
+/// become visible to catalog queries.
 const VISIBILITY_WAIT: Duration = Duration::from_secs(2);
 const VISIBILITY_PAUSE: Duration = Duration::from_millis(10);
 
 impl Catalog {
-    /// Returns the catalog facts needed to build a table's records. The columns and the `key` are
-    /// needed for Debezium's value formats.
+    /// Queries the catalog for the details needed to build a table's records.
+    ///
+    /// The column types and `key` are needed only for Debezium's value formats.
     pub(super) async fn table_facts(
         &self,
         oid: u32,
@@ -77,8 +80,10 @@ impl Catalog {
         Ok(rows.iter().map(column).collect())
     }
 
-    /// Waits until the catalog shows the DDL that a streamed transaction ran on a table, if it ran
-    /// any. Returns false if that takes too long, as when its commit waits for a synchronous standby.
+    /// Waits until catalog queries can see any DDL that the streamed transaction `xid` ran on the
+    /// table `oid`.
+    ///
+    /// Returns false on timeout. That can happen while the commit waits for a synchronous standby.
     async fn await_ddl(&self, oid: u32, xid: u32) -> Result<bool, ConnectorError> {
         if self.point(None).await?.visibility.has_ended(xid) {
             return Ok(true);
@@ -99,8 +104,10 @@ impl Catalog {
         Ok(rows.iter().map(name).collect())
     }
 
-    /// Returns the OID of the table that `relation` rebuilds, if `relation` is named like the work
-    /// table of an online rebuild tool and the OID in its name belongs to an existing table.
+    /// Returns the OID of the original table, if `relation` is a temporary copy that an online
+    /// table rebuild tool created.
+    ///
+    /// The copy is recognized by its name, which must contain the OID of an existing table.
     async fn rebuilt_table(&self, relation: &Relation) -> Result<Option<u32>, ConnectorError> {
         let work = WorkTable::recognize(Engine::Postgres, &relation.schema, &relation.table);
         let Some(oid) = work.and_then(|it| it.original?.parse::<u32>().ok()) else {
@@ -110,7 +117,8 @@ impl Catalog {
         Ok(self.rows("looking up a rebuilt table", sql, &[&oid]).await?.first().map(|_| oid))
     }
 
-    /// Returns the current catalog facts about a table that the transaction `xid` changed.
+    /// Queries the catalog for the current details of the table in a Relation message. `xid` is the
+    /// streamed transaction that contains the message.
     pub(crate) async fn facts(
         &self,
         relation: &Relation,
@@ -174,7 +182,8 @@ const HOLDS_TABLE: &str = "
     WHERE l.relation = $1 AND l.mode = 'AccessExclusiveLock' AND x.mode = 'ExclusiveLock'
       AND x.transactionid::text::oid = $2";
 
-/// Query for the enum under each type in `$1`, and whether an array lies between them.
+/// SQL query that finds the underlying enum of each type in `$1`, and whether the type is an array
+/// of that enum.
 const ENUMS: &str = "
     WITH RECURSIVE down(type, oid, arrays) AS (
         SELECT o, o, 0 FROM unnest($1::oid[]) o
@@ -199,7 +208,8 @@ const RELATION: &str = "
         FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) own
     WHERE c.oid = $1";
 
-/// The tables above a table, nearest first. They are either all partitioned or all inherited from.
+/// SQL query for a table's ancestors, nearest first. The ancestors are either all partitioned
+/// tables or all inheritance parents.
 const PARENTS: &str = "
     WITH RECURSIVE up(oid, child, depth) AS (
         SELECT inhparent, inhrelid, 1 FROM pg_inherits WHERE inhrelid = $1
@@ -226,7 +236,8 @@ fn name(row: &Row) -> TableName {
     TableName::new(row.get::<_, String>(0), row.get::<_, String>(1))
 }
 
-/// Columns with the type under their domain, as JDBC describes them to Debezium.
+/// SQL query for a table's columns as the JDBC driver reports them to Debezium, with domains
+/// resolved to their base types.
 const FORMED_COLUMNS: &str = "
     SELECT a.attname::text, base.oid, base.typname::text, base.modifier,
            NOT (a.attnotnull OR t.typtype = 'd' AND t.typnotnull),

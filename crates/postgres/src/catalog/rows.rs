@@ -1,4 +1,5 @@
-//! The queries of snapshots. Each chunk is read in its own transaction, so no lock is held for long.
+//! The SQL queries that read table rows for snapshots. Each chunk of rows is read in its own
+//! transaction, so no table lock is held for long.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -21,15 +22,16 @@ use crate::schema::key_order::{Key, KeyColumn, KeyOrder};
 use crate::schema::table_schema::TableFacts;
 use crate::settings::condition::mentions;
 
-/// A table to read.
+/// A table or partition that a snapshot reads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Target {
     pub(crate) oid: u32,
     pub(crate) name: TableName,
-    /// The partitioned tables above it, nearest first.
+    /// The partitioned tables that contain this partition, starting with its direct parent.
     pub(crate) ancestors: Vec<TableName>,
     pub(crate) is_partitioned: bool,
-    /// The numbers in the publication's column list.
+    /// The column numbers (`attnum`) in the publication's column list for this table, if it has
+    /// one.
     pub(crate) column_list: Option<Vec<i16>>,
     /// Whether stored generated columns are published.
     pub(crate) has_generated: bool,
@@ -41,8 +43,10 @@ impl Target {
         format!("{}{}", if self.is_partitioned { "" } else { "ONLY " }, self.name.sql())
     }
 
-    /// Returns a `FROM` clause and its `WHERE`. A condition that was written for a partitioned table may
-    /// qualify columns with that table's name, so the partition then takes that name.
+    /// Returns the `FROM` and `WHERE` clauses that select the rows matching `condition`.
+    ///
+    /// The condition may refer to a partition's columns as `parent.column`. In that case the `FROM`
+    /// clause uses the parent's name as the partition's alias.
     fn filtered(&self, condition: &str) -> String {
         let mut names = [&self.name].into_iter().chain(&self.ancestors);
         let alias = names.find(|it| mentions(condition, &it.table)).filter(|it| **it != self.name);
@@ -60,18 +64,20 @@ impl Target {
 pub(crate) struct Layout {
     pub(crate) columns: Vec<Column>,
     pub(crate) facts: TableFacts,
-    /// `None` if the table has no key that an index sorts. It is then read whole.
+    /// The key by which a snapshot sorts the rows. `None` if no index can sort by the key; the
+    /// table is then read in a single query.
     pub(crate) order: Option<KeyOrder>,
 }
 
-/// The rows of one `COPY`.
+/// The stream of rows that a running `COPY` statement returns.
 pub(crate) struct CopyRows {
     stream: Pin<Box<CopyOutStream>>,
     doing: String,
 }
 
 impl Catalog {
-    /// Begins a read-only transaction in an exported snapshot or its own, and runs `then` in it.
+    /// Begins a read-only transaction and runs the SQL `then` in it. The transaction uses the
+    /// exported snapshot if one is given.
     pub(super) async fn begin(
         &self,
         exported: Option<&str>,
@@ -110,7 +116,8 @@ impl Catalog {
         self.verify(table).await
     }
 
-    /// Begins a transaction that reads all rows of a table as of now. The lock precedes the snapshot.
+    /// Begins a transaction for reading the current rows of a table. Locks the table before taking
+    /// the transaction snapshot.
     pub(crate) async fn open_current(&self, table: &Target) -> Result<QueryPoint, ConnectorError> {
         let replayed = self.replayed().await?;
         self.begin(None, &format!("SET LOCAL lock_timeout = 2000; {}", lock(table))).await?;
@@ -119,11 +126,12 @@ impl Catalog {
         Ok(point)
     }
 
-    /// Checks that no DDL has changed the table since the transaction's snapshot, and that no row
-    /// security policy hides its rows.
+    /// Checks that no DDL has changed the table since the transaction's snapshot was taken, and
+    /// that no row security policy hides its rows.
     ///
-    /// To an older snapshot a rewritten or truncated table looks empty (manual, "Caveats" of
-    /// concurrency control). The functions in the query see the current catalog.
+    /// Without this check, a table that was rewritten or truncated after the snapshot would appear
+    /// empty (PostgreSQL manual, "Caveats" of concurrency control). The check can detect such DDL
+    /// because the SQL functions that it calls read the current catalog.
     async fn verify(&self, table: &Target) -> Result<(), ConnectorError> {
         let row = self.one(&table.doing(), UNCHANGED, &[&table.oid, &table.name.sql()]).await?;
         if !row.get::<_, bool>(0) {
@@ -142,7 +150,7 @@ impl Catalog {
         self.statement(&table.doing(), "SET LOCAL row_security = on").await
     }
 
-    /// Returns the columns that the stream shows of a table, and its key order.
+    /// Returns a table's published columns, and the key by which a snapshot sorts its rows.
     pub(crate) async fn layout(
         &self,
         table: &Target,
@@ -166,8 +174,10 @@ impl Catalog {
         Ok(Layout { columns, facts, order })
     }
 
-    /// Returns the key of the last of the next `rows` rows that meet `condition`, or `None` if the
-    /// table ends before that.
+    /// Returns the key of the last row in the next snapshot chunk, which has `rows` rows. Only rows
+    /// that match `condition` count.
+    ///
+    /// Returns `None` if fewer than `rows` rows match.
     pub(crate) async fn chunk_end(
         &self,
         table: &Target,
@@ -200,8 +210,8 @@ impl Catalog {
         Ok(!self.once(&table.doing(), &sql).await?.is_empty())
     }
 
-    /// Lets the rest of the transaction resolve names as the user's other sessions do, for a
-    /// condition that an operator wrote.
+    /// Restores the user's normal `search_path` for the rest of the transaction, so that names in
+    /// an operator's SQL condition resolve as the operator expects.
     pub(crate) async fn use_search_path(&self, table: &Target) -> Result<(), ConnectorError> {
         let names = [&table.name].into_iter().chain(&table.ancestors);
         let schemas: Vec<String> = names.map(|name| quoted(&name.schema)).collect();
@@ -209,7 +219,8 @@ impl Catalog {
         self.statement("setting the search path", &sql).await
     }
 
-    /// Checks that the server accepts an operator's condition on a table.
+    /// Checks that the server accepts an operator's SQL condition as a `WHERE` clause for this
+    /// table.
     pub(crate) async fn try_condition(
         &self,
         table: &Target,
@@ -221,7 +232,8 @@ impl Catalog {
         self.end().await
     }
 
-    /// Starts to read the rows that meet `condition`, in key order if there is one.
+    /// Starts a `COPY` of the rows that meet `condition`. The rows are sorted by key if the table
+    /// has a sortable key.
     pub(crate) async fn copy(
         &self,
         table: &Target,
@@ -245,7 +257,7 @@ impl Catalog {
         Ok(CopyRows { stream, doing })
     }
 
-    /// Returns the next row of a `COPY` without its line feed. It can be cancelled without loss.
+    /// Returns the next row of a `COPY`, without its line feed. Cancelling the future loses no row.
     pub(crate) async fn next_row(
         &self,
         rows: &mut CopyRows,
@@ -275,7 +287,8 @@ impl Catalog {
         Ok(!self.once("comparing two keys", &sql).await?.is_empty())
     }
 
-    /// Estimates the rows of tables, with their partitions. Those without statistics are left out.
+    /// Returns each table's estimated row count, including its partitions, from the server's
+    /// statistics. Tables without statistics are left out.
     pub(crate) async fn row_estimates(
         &self,
         oids: Vec<u32>,
@@ -292,8 +305,8 @@ impl Catalog {
     }
 }
 
-/// Returns the statement that locks a table. `LOCK` takes no snapshot, so it can run before the
-/// transaction takes one.
+/// Returns the `LOCK` statement for a table. `LOCK` does not establish the transaction's snapshot,
+/// so the table can be locked before the snapshot is taken.
 fn lock(table: &Target) -> String {
     format!("LOCK TABLE {} IN ACCESS SHARE MODE", table.sql())
 }

@@ -21,7 +21,8 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct QueryPoint {
     pub(crate) visibility: Visibility,
-    /// Every commit that the snapshot contains starts below this position.
+    /// A WAL position after the start of every commit record that the query could see. Once the
+    /// replication stream reaches this position, it has sent all those transactions.
     pub(crate) barrier: Lsn,
     /// The server's clock, in microseconds since 1970.
     pub(crate) time_us: i64,
@@ -115,7 +116,10 @@ impl Catalog {
         Ok(lsn(self.one("reading the replay position", sql, &[]).await?.get(0)))
     }
 
-    /// Takes the open transaction's snapshot. `replayed` must have been read before it.
+    /// Returns the open transaction's snapshot, with the current WAL position and time.
+    ///
+    /// On a standby, `replayed` is the WAL replay position. The caller must read it before the
+    /// snapshot is taken.
     pub(super) async fn point(&self, replayed: Option<Lsn>) -> Result<QueryPoint, ConnectorError> {
         let sql = "SELECT pg_current_snapshot()::text, (extract(epoch FROM now()) * 1e6)::int8,
                           CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
@@ -128,12 +132,13 @@ impl Catalog {
         Ok(QueryPoint { visibility, barrier, time_us: row.get(1) })
     }
 
-    /// Waits for the WAL to be flushed up to `point.barrier`, the position that the stream must
-    /// reach. If that takes too long, lowers the barrier to the flushed position.
+    /// Waits until the server has flushed its WAL up to `point.barrier`, so that the replication
+    /// stream can reach that position. On timeout, lowers `point.barrier` to the flushed position.
     ///
-    /// The stream ends at the flushed WAL, and an idle server may not flush its last records for a
-    /// long time. Asynchronous commits are flushed within three times `wal_writer_delay` (manual,
-    /// "Asynchronous Commit"), so after that time the unflushed WAL holds no visible commit.
+    /// The stream sends only flushed WAL, and an idle server may not flush its last records for a
+    /// long time. Lowering the position is safe, because asynchronous commits are flushed within
+    /// three times `wal_writer_delay` (PostgreSQL manual, "Asynchronous Commit"). After that time,
+    /// the unflushed WAL contains no visible commit.
     pub(crate) async fn settle(&self, point: &mut QueryPoint) -> Result<(), ConnectorError> {
         let sql = "SELECT pg_current_wal_flush_lsn()::text, 3 * setting::int8
                    FROM pg_settings WHERE name = 'wal_writer_delay'";
@@ -151,7 +156,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Returns the transactions that are running and have an id, prepared ones included.
+    /// Returns the ids of all running and prepared transactions that have been assigned an id.
     pub(crate) async fn running_xids(&self) -> Result<Vec<u32>, ConnectorError> {
         let sql = "SELECT transactionid::text::oid FROM pg_locks
                    WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock' AND granted";
@@ -178,9 +183,10 @@ impl Catalog {
     }
 }
 
-/// Query for a slot's WAL retention. `max_slot_wal_keep_size` is in megabytes, and -1 means
-/// unlimited. Slots of other plugins or databases are excluded, so that no remedy suggests dropping
-/// them.
+/// SQL query for the amount of WAL that a replication slot retains.
+///
+/// `max_slot_wal_keep_size` is in megabytes, and -1 means unlimited. The query ignores slots of
+/// other plugins or databases, so that no error message advises dropping such a slot.
 const WAL_RETENTION: &str = "
     SELECT s.wal_status, s.restart_lsn::text, (w.lsn - s.restart_lsn)::int8,
            (w.lsn - s.confirmed_flush_lsn)::int8,

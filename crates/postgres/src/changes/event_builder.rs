@@ -1,9 +1,11 @@
-//! Converts the messages of the stream to records. No I/O.
+//! Converts pgoutput messages to change records. No I/O.
 //!
-//! The builder counts the events of each transaction and skips those that a stored offset covers.
-//! It holds one record back, so that the last record can carry the count. Each record gets the
-//! position that applies once the record is durable. The same messages produce the same records
-//! with the same identities, wherever the builder starts.
+//! The builder numbers the events of each transaction, and skips the events that were delivered
+//! before a restart. It delays each record until the next message, so that the last record of a
+//! transaction can carry the transaction's event count.
+//!
+//! Each record carries the position from which to resume once that record is durable. The same
+//! messages always produce the same records and record ids, wherever the builder starts.
 
 mod versions;
 
@@ -37,11 +39,14 @@ use crate::snapshot::changes::ChangeLog;
 use crate::snapshot::signal;
 use crate::tracking::attribution::SentRows;
 
-/// The name of the ordered sequence (lane) that all changes of a PostgreSQL source belong to (rule
-/// P5).
+/// The lane name in the identity of every PostgreSQL change event. A lane is a totally ordered
+/// sequence of events, and a PostgreSQL source has only one.
+///
+/// See rule P5 in `docs/reference/invariants.md`.
 pub(crate) const LANE: &str = "pg";
 
-/// The name under which transaction metadata counts logical decoding messages.
+/// The name that stands in for a table name when transaction metadata counts logical decoding
+/// messages.
 const MESSAGES: &str = "LOGICAL_DECODING_MESSAGE";
 
 /// The transaction that is being received.
@@ -53,13 +58,15 @@ struct Open {
     time: PgTime,
     xid: u32,
     xid_text: String,
-    /// The number of events so far.
+    /// The number of change events seen so far in this transaction.
     index: u64,
-    /// The number of events that a stored offset covers.
+    /// The number of leading events of this transaction to skip, because they were delivered before
+    /// a restart.
     skip: u64,
-    /// Whether a record that does not end the transaction was yielded.
+    /// Whether some of this transaction's records have already been returned to the task.
     has_records: bool,
-    /// Counts the events, if transaction metadata is on.
+    /// The event counts for the transaction's `END` record. `None` if transaction metadata is
+    /// disabled.
     metadata: Option<Transaction>,
 }
 
@@ -68,8 +75,11 @@ impl Open {
         Commit { xid: self.xid, lsn: self.commit_lsn }
     }
 
-    /// Counts one event of the transaction; the transaction metadata counts it as `parts` events of
-    /// `table`. Returns the event's origin, or `None` if a stored offset already covers the event.
+    /// Assigns the next event index in the transaction, and returns the event's source position.
+    /// Returns `None` if the event was delivered before a restart.
+    ///
+    /// Also adds the event to the per-table counts of the transaction metadata. The event counts
+    /// `parts` times: twice for an UPDATE that changes the key, and otherwise once.
     #[inline]
     fn count(
         &mut self,
@@ -97,7 +107,8 @@ impl Open {
     }
 }
 
-/// A comparison of two keys that only the server can make.
+/// A request to the server to compare two row keys, used when the connector does not know how their
+/// type sorts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct KeyComparison {
     pub(super) order: KeyOrder,
@@ -108,37 +119,42 @@ pub(super) struct KeyComparison {
 /// Turns pgoutput messages into records.
 #[derive(Debug)]
 pub(crate) struct EventBuilder {
-    /// The builder of records. All transactions that committed before `delivery.at` have been
-    /// returned to the task.
+    /// The record builder, table state and stream position. All transactions that committed before
+    /// `delivery.at` have been returned to the task.
     pub(super) delivery: Delivery,
     pub(super) changes: ChangeLog,
-    /// Whether the catalog should be checked at once, because the stream has shown a table or a
-    /// column that the stored state does not explain.
+    /// Whether the table definitions must be read from the catalog now instead of at the next
+    /// periodic check. Set when the stream sends an unknown table or column.
     pub(super) wants_survey: bool,
-    /// Set when [`Self::apply`] needs a key comparison by the server. The caller must supply the
-    /// answer and apply the message again.
+    /// Two row keys that the server must compare before [`Self::apply`] can process the current
+    /// message.
+    ///
+    /// The caller must add the server's result to `answers`, and apply the message again.
     pub(super) question: Option<KeyComparison>,
-    /// The server's answers to `question` for the current message: each key, and whether it sorts
-    /// after the last key that the first snapshot read.
+    /// The results of the key comparisons that the server made for the current message. Each flag
+    /// is true if the key sorts after the last key that the initial snapshot read.
     pub(super) answers: Vec<(Key, bool)>,
     skipped: Skipped,
     relations: HashMap<u32, KnownRelation>,
-    /// The relation of the last Relation message, until a change follows.
+    /// The table OID from the latest Relation message. Cleared when the next row change arrives.
     described: Option<u32>,
     domains: HashMap<u32, &'static str>,
-    /// The enum labels that were passed to the tracker since the last check, by the OIDs of the table and the enum.
+    /// The enum labels seen in streamed rows since the catalog was last checked, keyed by table OID
+    /// and enum OID. This cache avoids recording a label twice.
     pub(super) labels: HashMap<(u32, u32), HashSet<String>>,
     open: Option<Open>,
-    /// The newest record, held back until it is known whether it ends its transaction.
+    /// The newest record. It is not returned until the next message shows whether it is the last
+    /// record of its transaction.
     pending: Option<SourceRecord>,
-    /// The `BEGIN` record, which is held with the first record so that no offset is stored between them.
+    /// The transaction's `BEGIN` metadata record. It is returned together with the first change
+    /// record, so that no offset is stored between the two.
     pending_begin: Option<SourceRecord>,
-    /// The position of the last record that was yielded.
+    /// The stream position of the last record that was returned to the task.
     yielded: Option<Reached>,
 }
 
 impl EventBuilder {
-    /// Returns a builder that begins at the position of `delivery`.
+    /// Creates a builder that starts at the stream position `delivery.at`.
     pub(crate) fn new(delivery: Delivery, changes: ChangeLog, skipped: Skipped) -> Self {
         Self {
             delivery,
@@ -197,7 +213,7 @@ impl EventBuilder {
         }
     }
 
-    /// Registers a table's definition, with the facts from the catalog.
+    /// Caches a table's Relation message together with the table's details from the catalog.
     pub(crate) fn relation(&mut self, relation: Relation, facts: RelationFacts) {
         let (oid, mut known) = (relation.oid, KnownRelation::new(relation, facts));
         if let Some(old) = self.relations.remove(&oid) {
@@ -209,12 +225,14 @@ impl EventBuilder {
         self.described = Some(oid);
     }
 
-    /// Clears the cached capture decision of every relation, after the stored state changed.
+    /// Clears the cached decision, for every table, of whether its changes are delivered. Called
+    /// after the stored table state has changed.
     pub(super) fn forget_attributions(&mut self) {
         self.relations.values_mut().for_each(|known| known.is_captured = None);
     }
 
-    /// Clears the cached version of a table, after the catalog gave it a new description.
+    /// Clears the cached schema version of the table `oid`. Called after a catalog check has stored
+    /// a newer version.
     pub(super) fn forget_version(&mut self, oid: u32) {
         self.relations.entry(oid).and_modify(|known| known.table = None);
     }
@@ -224,10 +242,11 @@ impl EventBuilder {
         self.open.as_ref().map(|open| open.xid)
     }
 
-    /// Processes a message of `size` bytes that was truncated because it exceeded the size limit.
+    /// Handles a replication message that exceeded the size limit, so that only its first bytes
+    /// were kept. `size` is its full size.
     ///
     /// # Errors
-    /// When it belongs to a table whose changes are delivered, and errors are not tolerated.
+    /// When the message belongs to a captured table and errors are not tolerated.
     pub(crate) fn cut(
         &mut self,
         prefix: Bytes,
@@ -279,16 +298,22 @@ impl EventBuilder {
         }
     }
 
-    /// Returns the position to store while idle (rule P1), if no transaction is open and `stored`
-    /// covers every yielded record.
+    /// Returns the current stream position, to be stored as the offset while no captured changes
+    /// arrive.
+    ///
+    /// Returns `None` in the middle of a transaction, or if the position is not after `stored`.
+    /// Also returns `None` while an emitted record is still waiting for its offset to be stored,
+    /// because an offset must never cover a record that may not be durable.
+    ///
+    /// See rule P1 in `docs/reference/invariants.md`.
     pub(crate) fn idle(&self, stored: Reached) -> Option<Arc<dyn Position>> {
         let covered = self.yielded.is_none_or(|yielded| yielded <= stored);
         let is_due = self.is_between_transactions() && covered && self.delivery.at > stored;
         is_due.then(|| self.delivery.tracker.position(self.delivery.at))
     }
 
-    /// Appends the record that was held back, after an error has ended the stream in the middle of
-    /// a transaction.
+    /// Appends the last record built, which normally waits for the next message. Called when an
+    /// error ends the stream in the middle of a transaction.
     pub(crate) fn give_up(&mut self, out: &mut Vec<SourceItem>) {
         self.release(out);
     }
@@ -298,8 +323,8 @@ impl EventBuilder {
         self.open.as_ref().map(|open| open.commit_lsn)
     }
 
-    /// Lists the tables that the next change may belong to. It completes the server's conversion
-    /// errors, which name no table.
+    /// Returns the names of the tables that the next change may belong to, as text for an error
+    /// message. The server's encoding conversion errors do not name the table.
     pub(super) fn suspects(&self) -> String {
         let is_suspect = |oid: &u32| self.described.is_none_or(|described| described == *oid);
         let known = self.relations.iter().filter(|(oid, _)| is_suspect(oid));
@@ -312,7 +337,8 @@ impl EventBuilder {
         self.open.is_none() && self.delivery.at.1.is_none()
     }
 
-    /// Returns the LSN before which every transaction was yielded.
+    /// Returns the LSN up to which the stream has been processed. The records of all transactions
+    /// that committed before it have been returned to the task.
     pub(crate) const fn floor(&self) -> Lsn {
         self.delivery.at.0
     }
@@ -479,8 +505,11 @@ impl EventBuilder {
         self.emit(&table, op, lsn, out)
     }
 
-    /// Schedules a re-read of a row that moved from a key that the snapshot has not delivered. Such
-    /// a row arrives without its TOASTed values.
+    /// Schedules a row to be read again if an UPDATE changed its key while a snapshot may not have
+    /// delivered the row yet.
+    ///
+    /// The UPDATE omits unchanged TOASTed values, and the snapshot may never read the row under its
+    /// new key. Without the extra read, consumers would never receive those values.
     fn check_move(&mut self, table: &Table, op: &Event<'_>, may_lack_row: bool) {
         let tracker = &mut self.delivery.tracker;
         if !may_lack_row
@@ -502,7 +531,8 @@ impl EventBuilder {
         }
     }
 
-    /// Returns the version of a relation's table, or `None` if its change is not delivered.
+    /// Returns the schema version for a streamed change, or `None` if the change is not to be
+    /// delivered.
     #[inline]
     fn table(
         &mut self,
@@ -539,8 +569,11 @@ impl EventBuilder {
         self.relations.get(&oid).ok_or_else(|| undescribed(oid))
     }
 
-    /// Decides whether a relation is captured. If partitions are published under their root's name,
-    /// the Relation message just before a row identifies the partition that holds the row.
+    /// Decides whether the changes of the table `oid` are delivered, and which column exclusions
+    /// and masks apply to them.
+    ///
+    /// A partition's rows may be published under the name of its partitioned table. `described` is
+    /// then the partition's OID, taken from the Relation message just before the row.
     fn attribute(
         &mut self,
         oid: u32,
@@ -600,7 +633,8 @@ impl EventBuilder {
         Ok(())
     }
 
-    /// Counts one event, and builds its records unless a stored offset covers it.
+    /// Assigns the next event index to a change and builds its records. Builds nothing if the
+    /// change was delivered before a restart.
     fn emit(
         &mut self,
         table: &Table,
@@ -620,7 +654,8 @@ impl EventBuilder {
         Ok(())
     }
 
-    /// Holds the last record of the newest event, and yields those before it.
+    /// Moves the newly built records to `out`, except the last one. That record is kept until it is
+    /// known whether it ends the transaction.
     #[inline]
     fn hold(&mut self, out: &mut Vec<SourceItem>) {
         let Some(open) = &self.open else { return };
@@ -695,14 +730,17 @@ impl EventBuilder {
     }
 }
 
-/// Returns the offset's record of a partly delivered transaction, or `None` if no event precedes
-/// `event_index`.
+/// Returns the offset fields for a transaction whose first `event_index` events are delivered.
+/// Returns `None` if `event_index` is 0.
 fn partial(commit_lsn: Lsn, event_index: u64) -> Option<Partial> {
     (event_index > 0).then_some(Partial { commit_lsn, event_index })
 }
 
-/// Returns the part of a change that concerns the keys up to `bound`. The rows with later keys were
-/// read after the change, so a row that crosses the bound is deleted or created.
+/// Removes the part of a change that an interrupted and resumed snapshot already contains.
+///
+/// The snapshot read the keys up to `bound` before the change committed, and the later keys
+/// afterwards. So only the change's effect on keys up to `bound` is kept. An UPDATE that moves a
+/// key across `bound` becomes a delete or an insert.
 fn trimmed<'a>(
     op: Op<'a, Image<'a>>,
     order: &KeyOrder,

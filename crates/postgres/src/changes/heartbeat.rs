@@ -1,4 +1,4 @@
-//! Times the heartbeat records, and runs `heartbeat.action.query`.
+//! Schedules heartbeat records, and runs `heartbeat.action.query`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,12 @@ use crate::output::delivery::Delivery;
 use crate::settings::Settings;
 use crate::snapshot::Background;
 
-/// The minimum pause after the query failed, so that a wrong password does not lock the account
-/// (rule R8).
+/// The minimum pause after `heartbeat.action.query` has failed. Rapid retries with a wrong password
+/// could lock the database account.
+///
+/// See rule R8 in `docs/reference/invariants.md`.
 const ERROR_PAUSE: Duration = Duration::from_secs(30);
 
-/// The heartbeats of a stream.
 pub(super) struct Heartbeat {
     interval: Duration,
     due: Instant,
@@ -25,7 +26,8 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Returns `None` if heartbeats are off.
+    /// Starts the heartbeat timer, and runs `heartbeat.action.query` in the background if it is
+    /// set. Returns `None` if heartbeats are disabled.
     pub(super) fn start(settings: &Arc<Settings>) -> Option<Self> {
         let (_, interval) = settings.options.heartbeat.clone()?;
         let (report, failure) = watch::channel(None);
@@ -45,7 +47,8 @@ impl Heartbeat {
         Some(Self { interval, due: Instant::now(), failure, _query: query })
     }
 
-    /// Appends a heartbeat record if one is due. Call this only between transactions.
+    /// Appends a heartbeat record if the heartbeat interval has elapsed. Call this only between
+    /// transactions.
     pub(super) fn beat(&mut self, delivery: &mut Delivery, items: &mut Vec<SourceItem>) {
         if self.due <= Instant::now() && !delivery.tracker.has_changes() {
             self.due = Instant::now() + self.interval;
@@ -53,7 +56,7 @@ impl Heartbeat {
         }
     }
 
-    /// Returns the query's error while it fails.
+    /// Returns the error of `heartbeat.action.query` if its last run failed.
     pub(super) fn warning(&self) -> Option<String> {
         self.failure.borrow().clone()
     }

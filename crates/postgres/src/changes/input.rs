@@ -1,4 +1,5 @@
-//! Yields the stream's transactions whole and in commit order, however the server sent them.
+//! Reads the replication stream as complete transactions in commit order. A transaction that the
+//! server sends before its commit is buffered on disk until it commits.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,17 +19,17 @@ use crate::offset::lsn::Lsn;
 use crate::pgoutput::{Decoder, Message};
 use crate::settings::Settings;
 
-/// The allowance, in bytes, for message overhead beyond the record limit: headers, and the nulls of
-/// key tuples.
+/// The number of bytes by which a replication message may exceed the record size limit. This allows
+/// for message headers, and for the NULL placeholders of non-key columns in an old row.
 const FRAME_SLACK: usize = 64 * 1024;
 
 /// One event of the replication stream.
 #[derive(Debug)]
 pub(super) enum Event {
     Message(Lsn, Message),
-    /// The full size and the start of a row message that exceeds the record limit.
+    /// A row message that exceeds the size limit: its full size in bytes, and its first bytes.
     Cut(usize, Bytes),
-    /// Everything below this position was sent.
+    /// The server has sent all changes before this LSN.
     Reached(Lsn),
 }
 
@@ -37,7 +38,8 @@ pub(super) enum Event {
 pub(crate) struct Protocol {
     /// Whether transactions are sent while they are in progress (PostgreSQL 14 and later).
     pub(crate) is_streaming: bool,
-    /// Whether values are sent unconverted, because the database is in `SQL_ASCII`.
+    /// Whether the server sends values without encoding conversion. True if the database encoding
+    /// is `SQL_ASCII`.
     pub(crate) is_raw: bool,
     /// Whether logical decoding messages are sent (PostgreSQL 14 and later).
     pub(crate) has_messages: bool,
@@ -49,15 +51,16 @@ pub(super) struct Input {
     pub(super) reader: Reader,
     received: VecDeque<Wal>,
     spool: Spool,
-    /// A spooled transaction that is being yielded, and its commit.
+    /// The committed transaction that is being read back from its spill file, and its commit event.
     replay: Option<(Replay, Event)>,
     unread: Option<Event>,
-    /// Set when the spool failed, until the stream has started again.
+    /// The error from spilling a transaction to disk. Cleared when replication is restarted.
     overflow: Option<io::Error>,
 }
 
 impl Input {
-    /// Starts to stream at `from`. Confirms `stored` to the server.
+    /// Starts replication at the LSN `from`. `stored` is the LSN of the stored offset, which is
+    /// reported to the server as confirmed.
     pub(super) async fn start(
         settings: Arc<Settings>,
         mut session: Session,
@@ -96,12 +99,14 @@ impl Input {
         self.spool.bytes()
     }
 
-    /// Returns true if the spool failed, so that [`Self::restart`] must follow.
+    /// Returns true if spilling a transaction to disk failed. The caller must then call
+    /// [`Self::restart`].
     pub(super) const fn has_overflowed(&self) -> bool {
         self.overflow.is_some()
     }
 
-    /// Starts again at `from`, and leaves large transactions to the server from now on.
+    /// Restarts replication at `from` without streaming of in-progress transactions, so that the
+    /// server buffers each transaction until it commits.
     pub(super) async fn restart(&mut self, from: Lsn, stored: Lsn) -> Result<(), ConnectorError> {
         let cause = self.overflow.take().map(|error| error.to_string()).unwrap_or_default();
         tracing::warn!(
@@ -128,7 +133,8 @@ impl Input {
         Ok(!self.received.is_empty())
     }
 
-    /// Returns the next event among the messages that were received.
+    /// Returns the next event from the messages received so far, or `None` if more messages are
+    /// needed.
     pub(super) async fn next(&mut self) -> Result<Option<Event>, ConnectorError> {
         if let Some(event) = self.unread.take() {
             return Ok(Some(event));

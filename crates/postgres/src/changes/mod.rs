@@ -1,8 +1,8 @@
-//! Receives the WAL stream and turns its messages into records. Uses `client`, `catalog`, `monitor`,
-//! `snapshot` and `output`.
+//! Receives the replication stream and turns its messages into change records.
 //!
-//! `wal_receiver` reads the connection, `input` yields whole transactions in commit order with the
-//! help of `spool`, `event_builder` makes their records, and `stream` drives all of it.
+//! `wal_receiver` reads the connection. `input` returns complete transactions in commit order, and
+//! uses `spool` to buffer uncommitted ones on disk. `event_builder` builds the records. `stream`
+//! runs these steps for each poll.
 
 mod event_builder;
 mod heartbeat;

@@ -1,8 +1,9 @@
-//! Decides when the replication connection is read next.
+//! Decides how long to pause between reads of the replication connection.
 //!
-//! The server sends each message by itself. A reader that takes each one at once doubles the server's work,
-//! because the kernel then cannot combine messages. So a backlog is read in large pieces, and a stream that
-//! has caught up is read at once.
+//! The server writes each message to the socket separately. If the client reads each one
+//! immediately, the kernel cannot combine messages, which doubles the server's work. So while there
+//! is a backlog, the client pauses and reads many messages at a time. Once it has caught up, it
+//! reads immediately.
 
 use std::time::Duration;
 
@@ -11,8 +12,7 @@ use tokio::time::Instant;
 
 use crate::pgoutput::PgTime;
 
-/// The delay between a commit and its sending, in microseconds, from which the stream counts as a
-/// backlog.
+/// The replication lag, in microseconds, above which the connector is considered to have a backlog.
 const BACKLOG_LAG_US: i64 = 200_000;
 
 /// The pause during which a backlog accumulates in the socket buffers.
@@ -33,10 +33,12 @@ const LARGE_READ_BYTES: usize = 16 * 1024;
 /// Chooses the pause between two reads of the replication connection.
 #[derive(Debug)]
 pub(super) struct ReadPacer {
-    /// Whether the connection buffers enough messages for a long pause. A Unix socket does not.
+    /// Whether the connection uses TCP. Only TCP buffers enough messages to allow a long pause
+    /// between reads; a Unix socket does not.
     is_tcp: bool,
     has_backlog: bool,
-    /// The start of the current interval, and the bytes read in it.
+    /// The time at which the current measuring interval began, and the number of bytes read since
+    /// then.
     interval: Option<(Instant, usize)>,
     small_reads: Throttle,
 }
@@ -47,8 +49,10 @@ impl ReadPacer {
         Self { is_tcp, has_backlog: false, interval: None, small_reads }
     }
 
-    /// Updates the backlog estimate from the body of a CopyData message. On a standby, replay lag
-    /// and clock skew count as a backlog.
+    /// Decides from the body of a `CopyData` message whether the connector has a backlog.
+    ///
+    /// A backlog is assumed if a transaction is sent long after its commit, or is so large that it
+    /// is sent before its commit. On a standby, replay lag and clock skew also look like a backlog.
     #[inline]
     pub(super) fn observe(&mut self, body: &[u8]) {
         let time =

@@ -1,4 +1,5 @@
-//! The relations that the stream has described, and how their changes relate to first snapshots.
+//! Caches the tables announced by Relation messages, and decides which of their changes the initial
+//! snapshot already contains.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,37 +13,37 @@ use crate::schema::relation::RelationFacts;
 use crate::schema::table_schema::Table;
 use crate::tracking::state::FirstSnapshot;
 
-/// One relation of the stream.
+/// The cached state of a table that a Relation message announced.
 #[derive(Debug)]
 pub(super) struct KnownRelation {
     pub(super) relation: Relation,
     pub(super) name: TableName,
     pub(super) facts: RelationFacts,
-    /// Whether its changes are delivered. It is decided at its next change.
+    /// Whether the table's changes are delivered. `None` until its next change arrives.
     pub(super) is_captured: Option<bool>,
-    /// The table's initial snapshot. Kept while the stream may still send changes that the snapshot
-    /// already contains.
+    /// The key ranges and WAL positions at which the table's initial snapshot was read. Set while
+    /// the stream may still send changes that the snapshot already contains.
     pub(super) first: Option<FirstSnapshot>,
-    /// Its current version, once a change has needed it.
+    /// The table's current schema version. `None` until a row change needs it.
     pub(super) table: Option<Arc<Table>>,
-    /// The transaction from which the catalog's current key applies, while an older key is still
-    /// used.
+    /// The id of the transaction that changed the table's key. Set while the stream is still
+    /// delivering older changes, which use the previous key.
     pub(super) key_pending: Option<u32>,
     pub(super) has_narrow_partition: bool,
-    /// The tables whose column rules apply to this relation, as of the last decision on whether it
-    /// is captured.
+    /// The parent tables whose column exclusions and masks also apply to this table.
     pub(super) lineage: Lineage,
-    /// The partitions that are published under this relation's name and have column rules of their
-    /// own.
+    /// The partitions that have their own column exclusions or masks, among those whose rows are
+    /// published under this table's name.
     pub(super) restricted_partitions: Option<BTreeSet<TableName>>,
 }
 
-/// The rows for which a transaction's changes must be delivered, because the table's first snapshot
-/// does not contain them.
+/// The rows of a table for which a transaction's changes must be delivered. Changes to the other
+/// rows are skipped, because the initial snapshot already contains them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Uncovered<'a> {
     None,
-    /// The rows up to a key. They were read before the commit, and the other rows after it.
+    /// Only the rows up to and including this key, which the snapshot read before the transaction
+    /// committed.
     Through(&'a KeyOrder, &'a Key),
     All,
 }

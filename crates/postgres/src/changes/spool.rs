@@ -1,7 +1,7 @@
-//! Keeps the messages of transactions that the server streams before they commit.
+//! Buffers on disk the messages of transactions that the server streams before they commit.
 //!
-//! Each transaction has an unnamed file, which disappears with the process. Nothing in it is
-//! durable: after a restart the server sends the transaction again.
+//! Each transaction has an unnamed temporary file, which disappears when the process ends. The file
+//! need not be durable, because the server sends the transaction again after a restart.
 
 use std::collections::{HashMap, HashSet};
 use std::io::{self, SeekFrom};
@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _};
 use super::wal_receiver::Wal;
 use crate::offset::lsn::Lsn;
 
-/// The size of one write or read.
+/// The size, in bytes, of one write to or read from a spill file.
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// Maximum number of transactions that are spooled at once. Each uses a file descriptor.
@@ -23,8 +23,10 @@ const TRANSACTIONS: usize = 128;
 /// The maximum number of aborted subtransactions in one spooled transaction.
 const ABORTS: usize = 1_000_000;
 
-/// The size of the header before each spooled message. The header has a flag for a truncated
-/// message, the LSN (or the full size, if truncated), and the length.
+/// The size, in bytes, of the header before each message in a spill file.
+///
+/// The header has three fields: a flag that marks a truncated message, the LSN, and the length. For
+/// a truncated message, the full size replaces the LSN.
 const HEAD: usize = 13;
 
 #[derive(Debug, Default)]
@@ -34,14 +36,14 @@ struct Spooled {
     aborted: HashSet<u32>,
 }
 
-/// The transactions that are in progress.
+/// Temporary files that hold the messages of uncommitted transactions.
 #[derive(Debug)]
 pub(super) struct Spool {
     folder: PathBuf,
     limit: u64,
     bytes: u64,
     transactions: HashMap<u32, Spooled>,
-    /// The transaction whose messages are arriving. `buffer` holds those that are not written yet.
+    /// The id of the transaction whose messages are currently being received.
     current: Option<u32>,
     buffer: BytesMut,
 }
@@ -58,7 +60,8 @@ impl Spool {
         }
     }
 
-    /// Returns true inside a streamed block of a transaction.
+    /// Returns true between a Stream Start and a Stream Stop message, while the server is sending
+    /// part of an uncommitted transaction.
     #[inline]
     pub(super) const fn is_receiving(&self) -> bool {
         self.current.is_some()
@@ -117,7 +120,8 @@ impl Spool {
         Ok(())
     }
 
-    /// Discards a transaction, or notes that a subtransaction of it was rolled back.
+    /// Handles a Stream Abort message. Discards the transaction's spill file, or, if only the
+    /// subtransaction `subxid` was rolled back, remembers to skip its changes.
     pub(super) fn abort(&mut self, xid: u32, subxid: u32) -> io::Result<()> {
         if xid == subxid {
             self.take(xid);
@@ -146,7 +150,7 @@ impl Spool {
     }
 }
 
-/// The messages of a committed transaction.
+/// A reader of a committed transaction's messages from its spill file.
 #[derive(Debug)]
 pub(super) struct Replay {
     file: Option<File>,
@@ -155,7 +159,8 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Returns the next message in the form that it has outside a streamed block.
+    /// Returns the next message from the spill file. The transaction id that pgoutput adds to the
+    /// messages of in-progress transactions is removed.
     pub(super) async fn next(&mut self) -> io::Result<Option<Wal>> {
         while self.fill(HEAD).await? {
             let (is_whole, number) = (self.buffer.get_u8() == 1, self.buffer.get_u64());
@@ -174,7 +179,8 @@ impl Replay {
         Ok(None)
     }
 
-    /// Returns false if the file ends before `length` bytes are buffered.
+    /// Reads from the spill file until `length` bytes are buffered. Returns false if the file ends
+    /// first.
     async fn fill(&mut self, length: usize) -> io::Result<bool> {
         while self.buffer.len() < length {
             let Some(file) = &mut self.file else { return Ok(false) };
@@ -187,8 +193,10 @@ impl Replay {
     }
 }
 
-/// Removes the subtransaction id that follows the tag. Returns `None` for a change that was rolled
-/// back. Descriptions of relations and types are kept, because later rows may rely on them.
+/// Removes the subtransaction id that follows a message's type byte. Returns `None` for a change
+/// whose subtransaction was rolled back.
+///
+/// Relation and Type messages are kept even after a rollback, because later rows may rely on them.
 fn without_xid(mut payload: BytesMut, aborted: &HashSet<u32>) -> Option<Bytes> {
     if let [tag @ (b'R' | b'Y' | b'I' | b'U' | b'D' | b'T' | b'M'), a, b, c, d, ..] = payload[..] {
         if !matches!(tag, b'R' | b'Y') && aborted.contains(&u32::from_be_bytes([a, b, c, d])) {

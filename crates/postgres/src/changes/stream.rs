@@ -1,5 +1,5 @@
-//! The streaming phase. It passes messages to the event builder, and between transactions applies
-//! surveys, takes requests and advances snapshots.
+//! The streaming phase of the task. Converts replication messages to records. Between transactions,
+//! it handles catalog checks, signals and incremental snapshots.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -31,23 +31,26 @@ use crate::snapshot::incremental::{Incremental, StepContext};
 use crate::snapshot::signal;
 use crate::tracking::compare::Survey;
 
-/// An idle position is stored at most this often (rule P1).
+/// The minimum interval between two offset updates while no captured changes arrive.
+///
+/// See rule P1 in `docs/reference/invariants.md`.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// The limit on a query to the catalog.
+/// The timeout of a catalog query.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time after which an unused catalog connection is closed.
 const CATALOG_IDLE: Duration = Duration::from_secs(2);
 
-/// The pause of a poll while the stream waits for a stored offset or for a snapshot's reader.
+/// The time that a poll sleeps while it waits for an offset to be stored or for snapshot rows.
 const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// The number of records after which a poll returns. A batch this small is still in the CPU cache
-/// when it is sent.
+/// The number of records after which a poll returns. The limit is small so that the records are
+/// still in the CPU cache when they are sent.
 const POLL_RECORDS: usize = 512;
 
-/// The replication connection and the server facts that startup passes to the stream.
+/// The values that startup passes to the streaming phase: the replication connection, its protocol
+/// options and the running transactions.
 pub(crate) struct Opening {
     pub(crate) session: Session,
     pub(crate) protocol: Protocol,
@@ -55,14 +58,15 @@ pub(crate) struct Opening {
     pub(crate) running: Vec<u32>,
 }
 
-/// The progress of a barrier: a request to catch up with pending signals, catalog changes and
-/// queued snapshots.
+/// The progress of a catch-up request (barrier). The request asks the task to process all pending
+/// signals, detect all catalog changes and finish all queued snapshots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Barrier {
-    /// The barrier was requested. Next, the task reads the signals topic once more and requests a
-    /// read of the catalog (a survey).
+    /// The request has just arrived. Next, the task reads the signals topic to its end and asks for
+    /// a catalog check.
     Requested,
-    /// The task waits for a read of the catalog whose `Survey::barriers` has reached this number.
+    /// The task is waiting for the result of a catalog check that began after the catch-up request.
+    /// The value is the request's sequence number.
     Surveying(u64),
     /// The task waits for the queued snapshots to finish.
     Reading,
@@ -78,32 +82,34 @@ pub(crate) struct Stream {
     /// The catalog connection, with the time of its last query.
     catalog: Option<(Catalog, Instant)>,
     signals: Signals,
-    /// Debezium's signal topic.
+    /// The reader of the Debezium signal topic, if one is configured.
     external_signals: Option<Signals>,
     heartbeat: Option<Heartbeat>,
     incremental: Incremental,
-    /// A survey of the catalog that is applied once the stream reaches the LSN in its `barrier`.
+    /// The result of a catalog check, kept until the stream reaches the WAL position at which the
+    /// catalog was read.
     survey: Option<Box<Survey>>,
-    /// Whether the first read of the catalog's tables (a survey) was requested.
+    /// Whether the background monitor has been asked for the first catalog check.
     is_watched: bool,
-    /// Whether the stored state has been compared with the catalog. Snapshot jobs wait for that,
-    /// because the tables may have changed.
+    /// Whether the stored table state has been compared with the catalog since the task started.
+    /// Snapshot jobs do not run before that, because their tables may have changed.
     is_surveyed: bool,
     /// A lower bound for the commit LSN of the next transaction.
     next_commit: Lsn,
     barrier: Option<Barrier>,
     stored: Reached,
-    /// False until the offset at the end of a preceding snapshot is stored.
+    /// Whether the offset that marks the end of the initial snapshot has been stored. Also true if
+    /// there was no initial snapshot to finish.
     is_snapshot_stored: bool,
     idle_since: Option<Instant>,
     last_change: Option<Instant>,
 }
 
 impl Stream {
-    /// Begins to stream at the position of `delivery`.
+    /// Starts streaming changes from the position `delivery.at`.
     ///
     /// # Errors
-    /// When the server refuses.
+    /// When the server rejects the start of replication.
     pub(crate) async fn start(
         (settings, store): (&Arc<Settings>, &Arc<dyn TaskStore>),
         Opening { session, protocol, running }: Opening,
@@ -145,10 +151,11 @@ impl Stream {
         &mut self.engine.delivery
     }
 
-    /// Appends the next items, waiting up to `wait` for the first.
+    /// Appends the next records to `items`, waiting up to `wait` for the first one.
     ///
     /// # Errors
-    /// When the stream ends or something in it cannot be delivered. The items before it are appended.
+    /// When the replication stream ends, or a change cannot be delivered. The records before the
+    /// failure are still appended.
     pub(crate) async fn read(
         &mut self,
         watch: &mut Watch,
@@ -198,8 +205,10 @@ impl Stream {
         Ok(())
     }
 
-    /// Processes messages until there are records to return, or until a catalog check or a snapshot
-    /// chunk must be applied before the next transaction.
+    /// Converts replication messages to records until there are records to return.
+    ///
+    /// Also stops between two transactions if the result of a catalog check, or a snapshot chunk,
+    /// must be applied at that position.
     async fn take_events(
         &mut self,
         deadline: Instant,
@@ -271,8 +280,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Runs the work that is allowed only between transactions: surveys, signals, heartbeats and
-    /// snapshot steps.
+    /// Runs the work that is allowed only between transactions: catalog checks, signals, heartbeats
+    /// and incremental snapshot steps.
     async fn take_turn(
         &mut self,
         watch: &mut Watch,
@@ -334,7 +343,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Takes the requests that the background reader of the signals topic has not seen yet.
+    /// Reads the signals topic to its end, and handles any snapshot requests that are new.
     async fn read_signals(&mut self, items: &mut Vec<SourceItem>) -> Result<(), ConnectorError> {
         let (delivery, mut records) = (&mut self.engine.delivery, Vec::new());
         let (topic, next) =
@@ -347,7 +356,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Begins a barrier; see [`SourceTask::request_barrier`](highwater_connector::SourceTask::request_barrier).
+    /// Asks the task to catch up with pending signals, catalog changes and queued snapshots; see
+    /// [`SourceTask::request_barrier`](highwater_connector::SourceTask::request_barrier).
     pub(crate) const fn request_barrier(&mut self) {
         self.barrier = Some(Barrier::Requested);
     }
@@ -360,8 +370,10 @@ impl Stream {
         self.engine.delivery.tracker.jobs.stale_tables()
     }
 
-    /// Compares the tables with a survey, and writes the changes. Returns false if a table's
-    /// description had to wait for the next survey.
+    /// Compares the stored table state with the result of a catalog check, and appends records for
+    /// the differences.
+    ///
+    /// Returns false if the schema update of any table was postponed to the next check.
     fn apply_survey(
         &mut self,
         survey: &Survey,
@@ -413,8 +425,8 @@ impl Stream {
         Ok(!revision.is_incomplete)
     }
 
-    /// Adds the remedy to a conversion error. The server converts values before it sends them, so
-    /// only skipping the transaction gets past a value that it cannot convert.
+    /// Adds a remedy to the server's error about a value that it cannot convert to UTF-8. The
+    /// remedy is to skip the transaction, because the server cannot send it.
     fn with_remedy(&self, mut error: ConnectorError) -> ConnectorError {
         if error.code != code::VALUE || !error.what.starts_with("streaming: ") {
             return error;
@@ -431,11 +443,13 @@ impl Stream {
         error
     }
 
-    /// Returns true while changes must wait for the offset at the end of the snapshot.
+    /// Returns true if streaming must wait until the offset that marks the end of the initial
+    /// snapshot is stored.
     ///
-    /// After a crash before that offset is stored, the rest of a table is read at a later point and its
-    /// earlier changes are left out. The other changes of their transactions then get lower event
-    /// indexes, and would be mistaken for repeats of changes that are already in the trail.
+    /// If streaming began earlier, a crash would make the snapshot read the rest of a table again.
+    /// The stream would then skip the changes that the newer snapshot contains. Skipping them would
+    /// renumber the other events of their transactions, and consumers could discard those events as
+    /// duplicates.
     pub(crate) const fn awaits_commit(&self) -> bool {
         !self.is_snapshot_stored
     }
@@ -452,7 +466,7 @@ impl Stream {
         self.input.reader.stop().await;
     }
 
-    /// Returns one sentence about the progress.
+    /// Returns a sentence about the streaming progress, for the task's status.
     pub(crate) fn activity(&self, watch: &Watch) -> String {
         if self.awaits_commit() {
             return "the snapshot has been read; waiting for its offset to be stored".to_owned();
@@ -484,7 +498,8 @@ impl Stream {
         self.incremental.facts(&self.engine.delivery)
     }
 
-    /// Returns the recent table changes and the current warnings, as sentences.
+    /// Returns the messages for the task's status: recently detected table changes, and current
+    /// warnings.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let Delivery { notices, warnings, output, .. } = &self.engine.delivery;
         notices

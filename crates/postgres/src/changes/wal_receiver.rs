@@ -1,7 +1,9 @@
 //! Reads the replication stream in the background, so that keepalives are answered while the task
 //! is busy.
 //!
-//! Status updates confirm only the last stored position (rule P1).
+//! The status updates that are sent to the server confirm only the LSN of the last stored offset.
+//!
+//! See rule P1 in `docs/reference/invariants.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +27,8 @@ use crate::output::now_us;
 use crate::pgoutput::PgTime;
 use crate::settings::Settings;
 
-/// The maximum number of batches queued for the task. While one waits, the next batch keeps
-/// growing.
+/// The maximum number of message batches queued for the task. While the queue is full, new messages
+/// are added to the batch that is being collected.
 const MAX_QUEUED_BATCHES: usize = 1;
 
 /// The batch size, in bytes, at which reading pauses.
@@ -35,8 +37,10 @@ const BATCH: usize = 512 * 1024;
 /// The pause before replying to a keepalive that requests a reply.
 const ANSWER_PAUSE: Duration = Duration::from_millis(5);
 
-/// The receive timeout, in addition to three status intervals. Every periodic status update
-/// requests a reply, so a longer silence means that the server is unreachable.
+/// The receive timeout is this duration plus three times `status.update.interval.ms`.
+///
+/// Every periodic status update requests a reply, so a longer silence means that the server is
+/// unreachable.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A message of the replication stream.
@@ -44,9 +48,9 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) enum Wal {
     /// One pgoutput message and its LSN.
     Data { lsn: Lsn, payload: Bytes },
-    /// The full size and the start of a message that exceeds the size limit.
+    /// A message that exceeds the size limit: its full size in bytes, and its first bytes.
     Cut { size: usize, prefix: Bytes },
-    /// Everything below this LSN was sent.
+    /// The server has sent all changes before this LSN.
     Reached(Lsn),
 }
 
@@ -54,7 +58,8 @@ pub(crate) enum Wal {
 #[derive(Debug)]
 pub(crate) struct Reader {
     batches: mpsc::Receiver<Result<Vec<Wal>, ConnectorError>>,
-    /// `None` once the stream is stopped.
+    /// Sends the last durably stored LSN to the background reader. `None` after the stream is
+    /// stopped.
     stored: Option<watch::Sender<Lsn>>,
     work: JoinHandle<()>,
 }
@@ -132,8 +137,9 @@ struct Pump {
     settings: Arc<Settings>,
     heard: Instant,
     batch: Batch,
-    /// Whether the last message was a keepalive that requested no reply. In that state the server
-    /// has no unsent WAL, so this connection cannot delay its shutdown.
+    /// Whether the server has sent all of its WAL, as shown by a keepalive that requested no reply.
+    ///
+    /// If true, this connection cannot delay a server shutdown.
     is_caught_up: bool,
 }
 
@@ -205,8 +211,13 @@ impl Pump {
         }
     }
 
-    /// Ends the stream if the server is shutting down (rule R8). A shutdown waits until all sent
-    /// WAL is confirmed, and the task cannot confirm it while Highwater's log accepts no records.
+    /// Ends the replication stream if the server is shutting down, so that the connector does not
+    /// block the shutdown.
+    ///
+    /// PostgreSQL waits until the client has confirmed all WAL that was sent. The task cannot
+    /// confirm WAL while Highwater's log is not accepting records.
+    ///
+    /// See rule R8 in `docs/reference/invariants.md`.
     async fn check_shutdown(&mut self) -> Result<(), ConnectorError> {
         if self.batch.is_full() {
             // The server's requests for an answer are not being read.
@@ -280,8 +291,10 @@ impl Pump {
         ConnectorError::stop(code::PUBLICATION, ErrorKind::Source, what, begin_again(Some(slot)))
     }
 
-    /// Converts an error response. A decoding error recurs at every retry, so it is permanent; a
-    /// server failure is retried.
+    /// Converts an `ErrorResponse` in the replication stream to a `ConnectorError`.
+    ///
+    /// A logical decoding error is permanent, because it would recur on every retry. A server
+    /// failure is retriable.
     fn refused(&self, body: Bytes) -> ConnectorError {
         let error = server_error("streaming", body);
         let start_over = begin_again(Some(&self.settings.slot));
@@ -362,8 +375,8 @@ pub(crate) fn cut(size: usize, prefix: Bytes) -> Result<Wal, ConnectorError> {
     Ok(Wal::Cut { size: size.saturating_sub(25), prefix: cursor.rest() })
 }
 
-/// Encodes a "Standby status update (F)". The written, flushed and applied positions are all
-/// `stored`.
+/// Encodes the replication protocol's "Standby status update" message. It reports `stored` as the
+/// written, flushed and applied position. `ask` requests a reply.
 fn status_update(stored: Lsn, ask: bool) -> BytesMut {
     let mut out = BytesMut::with_capacity(39);
     out.put_u8(b'd');
@@ -377,9 +390,11 @@ fn status_update(stored: Lsn, ask: bool) -> BytesMut {
     out
 }
 
-/// Returns true if a server notice says that the publication is missing. Since PostgreSQL 18 the
-/// server only warns about that, and leaves out the changes. The notice is recognized by its
-/// routine name, because its text is translated.
+/// Returns true if a server notice says that the publication does not exist.
+///
+/// PostgreSQL 18 and later send only a warning for this, and omit the changes. The notice is
+/// recognized by the name of the server routine that raised it, because the message text may be
+/// translated.
 fn skips_publication(notice: &[u8]) -> bool {
     notice.split(|byte| *byte == 0).any(|field| field == b"RLoadPublications")
 }

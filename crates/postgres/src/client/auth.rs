@@ -13,8 +13,10 @@ use postgres_protocol::message::frontend;
 use super::byte_reader::Cursor;
 use crate::error::{LOGIN_REMEDY, code, unreadable};
 
-/// The limit on SCRAM iterations, which the server chooses and the client computes.
-/// `scram_iterations` defaults to 4,096, but could be two billion, which would take an hour.
+/// The maximum SCRAM iteration count that the client accepts from the server.
+///
+/// The server's default is 4,096. Without a limit, a server could demand two billion iterations,
+/// which would take the client an hour.
 const MAX_SCRAM_ITERATIONS: u64 = 1_000_000;
 
 /// The state of an authentication exchange.

@@ -3,7 +3,8 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-/// The number of bytes kept of an oversized frame, so that it can be identified.
+/// The number of leading bytes that are kept of an oversized frame, so that the message and its
+/// table can be identified.
 const PREFIX: usize = 16 * 1024;
 
 /// The free buffer space, in bytes, below which more is reserved.
@@ -18,7 +19,8 @@ pub(crate) enum Frame {
     Cut { tag: u8, size: usize, prefix: Bytes },
 }
 
-/// A frame length smaller than the 4 bytes of the length field.
+/// The error for an invalid frame whose declared length is less than 4, the size of the length
+/// field itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid message length of {0} bytes; the peer is not using the PostgreSQL protocol")]
 pub(crate) struct FrameError(u32);

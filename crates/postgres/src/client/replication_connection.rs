@@ -35,12 +35,12 @@ pub(crate) const SESSION_SETTINGS: [(&str, &str); 13] = [
     ("idle_in_transaction_session_timeout", "0"),
 ];
 
-/// SQL that sets the session parameters which only some server releases have, and the locale of
-/// `money`.
+/// SQL that sets `lc_monetary`, and the session parameters that exist only in some PostgreSQL
+/// versions.
 ///
-/// The server stores `money` as a count of the smallest unit, and locale `C` prints two fraction
-/// digits. A locale with another number of fraction digits is kept, because `C` would change the
-/// amounts.
+/// `lc_monetary` is set to `C` only if the current locale prints `money` with two fraction digits,
+/// as `C` does. The server stores `money` as a count of the smallest currency unit, so a different
+/// number of fraction digits would change the amounts.
 pub(crate) const PREPARE: &str = "
     SELECT set_config(name, '0', false) FROM unnest('{idle_session_timeout,transaction_timeout}'::text[]) name
     WHERE current_setting(name, true) IS NOT NULL
@@ -281,8 +281,10 @@ impl Session {
     }
 }
 
-/// Returns true if the server rejects new connections because it is shutting down. Like
-/// `pg_isready`, the check ends before authentication, so it cannot lock an account.
+/// Returns true if the server rejects new connections because it is shutting down.
+///
+/// Like `pg_isready`, the check disconnects before authenticating, so it cannot cause a failed
+/// login that locks the account.
 pub(crate) async fn is_shutting_down(login: &Login) -> bool {
     let answer = async { Session::greet(&login.current(), false).await?.message().await };
     let Ok(Ok((b'E', body))) = timeout(SHUTDOWN_CHECK, answer).await else { return false };

@@ -1,5 +1,5 @@
-//! The database's tables and the connector's publication, as of one transaction snapshot. No I/O:
-//! `catalog` reads the facts.
+//! An in-memory view of the database's tables and the connector's publication, as of one
+//! transaction snapshot. No I/O: the `catalog` module runs the queries.
 
 mod publication;
 
@@ -26,17 +26,19 @@ pub(crate) struct Attribute {
     pub(crate) type_oid: u32,
     /// The transaction that last changed the column's definition.
     pub(crate) version: u32,
-    /// Whether rows from before the column was added have a default in it.
+    /// Whether the column was added with a default that PostgreSQL supplies for the existing rows
+    /// without rewriting them (`atthasmissing`).
     pub(crate) has_missing_value: bool,
     pub(crate) is_stored_generated: bool,
     pub(crate) is_virtual: bool,
-    /// The numbers of the columns that a stored generated column reads, from release 15 on.
+    /// The numbers (`attnum`) of the columns from which this stored generated column is computed.
+    /// Known on PostgreSQL 15 and later.
     pub(crate) computed_from: Vec<i16>,
     pub(crate) type_modifier: i32,
     /// The type as SQL, such as `numeric(10,2)`.
     pub(crate) type_name: String,
     pub(crate) is_nullable: bool,
-    /// The OID of the type under its domains.
+    /// The OID of the column's type, with any domain resolved to its base type.
     pub(crate) base_type: u32,
 }
 
@@ -46,23 +48,25 @@ impl Attribute {
     }
 }
 
-/// The files of a table. Every rewrite and every `TRUNCATE` assigns a new `file`.
+/// The identifiers of a table's files on disk. PostgreSQL assigns a new `file` number whenever the
+/// table is rewritten or truncated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Storage {
     pub(crate) file: u32,
-    /// The OID of its TOAST table, or 0.
+    /// The OID of the table's TOAST table, or 0 if there is none.
     pub(crate) toast: u32,
-    /// The transaction that last changed its row in `pg_class`.
+    /// The id of the transaction that last changed the table's row in `pg_class`.
     pub(crate) version: u32,
 }
 
-/// The creation of a table.
+/// The transaction that created a table, and whether the table has been altered since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Creation {
     pub(crate) xid: u32,
-    /// Whether it still has the name, the schema and the parent that it was created with.
+    /// Whether the table still has the name, schema and parent with which it was created.
     pub(crate) is_in_place: bool,
-    /// Whether a column is still defined as it was created. Detaching a table changes all columns.
+    /// Whether at least one column is unaltered since the table was created. Detaching a partition
+    /// alters every column.
     pub(crate) has_original_column: bool,
 }
 
@@ -77,74 +81,86 @@ pub(crate) struct Table {
     pub(crate) identity: ReplicaIdentity,
     /// The columns of the replica identity's index.
     pub(crate) identity_columns: Vec<String>,
-    /// The columns of its record key.
+    /// The names of the columns that form the key of the table's records.
     pub(crate) key: Vec<String>,
     pub(crate) has_deferrable_key: bool,
-    /// The table's columns. Empty unless the table is published, a parent, captured, or below a
-    /// captured table.
+    /// The table's columns. They are loaded only for published tables, parent tables, captured
+    /// tables and the children of captured tables. Otherwise the list is empty.
     pub(crate) columns: Vec<Attribute>,
     /// The highest column number that was ever assigned.
     pub(crate) last_column: i16,
-    /// Whether the connector's user may select from it.
+    /// Whether the connector's user has the SELECT privilege on the table.
     pub(crate) readable: bool,
-    /// Whether the connector's user may add it to a publication.
+    /// Whether the connector's user owns the table, and so may add it to a publication.
     pub(crate) is_owned: bool,
-    /// Whether row-level security may hide some of its rows from the connector's user.
+    /// Whether row-level security may hide some of the table's rows from the connector's user.
     pub(crate) hides_rows: bool,
-    /// The partitioned table that it belongs to, and the transaction that attached it.
+    /// For a partition, the OID of its parent and the id of the transaction that attached it.
     pub(crate) parent: Option<(u32, u32)>,
     /// The `FOR VALUES` clause of a partition.
     pub(crate) bounds_clause: String,
-    /// The columns of a partitioned table's partition key. Empty if consumers cannot use its bounds.
+    /// The columns of a partitioned table's partition key.
+    ///
+    /// Empty if consumers could not work out from the partition bounds which rows belong to a
+    /// partition, for example because the key is an expression.
     pub(crate) partition_key: Vec<String>,
-    /// The tables that it inherits from directly, unless it is a partition.
+    /// The OIDs of the tables from which this table directly inherits. Empty for a partition.
     pub(crate) inherits: Vec<u32>,
-    /// The transaction that put it into its schema.
+    /// The id of the transaction that created the table in its current schema or moved it there.
     pub(crate) schema_version: u32,
     pub(crate) storage: Storage,
     pub(crate) creation: Creation,
-    /// Whether the filter captures it, by its own name or an ancestor's. [`Inventory::new`] sets it.
+    /// Whether the include and exclude lists select this table or one of its partitioned parents.
+    /// Set by [`Inventory::new`].
     pub(crate) is_captured: bool,
-    /// The reason that the table is not captured although the lists select it. Set by
-    /// [`Inventory::new`].
+    /// The reason that the table is skipped although the include and exclude lists select it. Set
+    /// by [`Inventory::new`].
     pub(crate) left_out: Option<LeftOut>,
-    /// The way in which the publication covers the table, if it does. Set by [`Inventory::new`].
+    /// The details of how the publication includes the table, or `None` if the table is not
+    /// published. Set by [`Inventory::new`].
     pub(crate) published: Option<Published>,
 }
 
-/// The parts of a user-defined type that appear in the text of its values.
+/// The enum labels, composite fields and nested types of a user-defined type.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TypeParts {
-    /// The labels of an enum by their OIDs. The fields of a composite type have the OID 0.
+    /// The OID and text of each enum label. For a composite type, the field names, each with the
+    /// OID 0.
     pub(crate) labels: Vec<(u32, String)>,
-    /// Its element, base and field types.
+    /// The OIDs of the types nested in this type: array elements, domain base types and composite
+    /// fields.
     pub(crate) inner: Vec<u32>,
     pub(crate) is_composite: bool,
     /// The transaction that added or last renamed each label of an enum.
     pub(crate) label_versions: HashMap<String, u32>,
-    /// The transactions that changed its labels or fields after it was created.
+    /// The ids of the transactions that changed the type's enum labels or fields after its
+    /// creation.
     pub(crate) altered_by: Vec<u32>,
 }
 
-/// The finding that a partition holds no rows from before it was attached.
+/// Evidence that a partition has no rows that were written before it was attached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AttachedRows {
     None,
-    /// Every row has a newer transaction id than the attachment. `first_writer` wrote the first row
-    /// of the table's file.
+    /// Every row was written by a transaction that is newer than the one that attached the
+    /// partition. `first_writer` is the id of the transaction that wrote the first row in the data
+    /// file.
     Newer {
         first_writer: u32,
     },
 }
 
-/// All tables of a database, and the publication.
+/// The tables of a database and the connector's publication, as read from the catalog in one
+/// transaction snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) tables: BTreeMap<u32, Table>,
     pub(crate) publication: Option<Publication>,
     pub(crate) types: HashMap<u32, TypeParts>,
-    /// The parent tables that have exclusions or masks, with their current and former children.
-    /// Empty until [`Self::set_families`].
+    /// The current and former child tables of each parent table that is excluded, or that has
+    /// excluded or masked columns.
+    ///
+    /// Empty until [`Self::set_families`] is called.
     pub(crate) families: Families,
     pub(crate) visibility: Visibility,
     /// `server_version_num`, such as 150018.
@@ -153,7 +169,8 @@ pub(crate) struct Inventory {
 }
 
 impl Inventory {
-    /// Works out which tables are captured, and how each is published.
+    /// Builds the inventory from catalog rows. Determines which tables the filter captures, and how
+    /// the publication includes each table.
     pub(crate) fn new(
         tables: Vec<Table>,
         publication: Option<Publication>,
@@ -172,8 +189,11 @@ impl Inventory {
         inventory
     }
 
-    /// Sets the remembered parents of tables, and decides again which tables are captured. This can
-    /// only leave out more tables, never capture more.
+    /// Stores the known current and former parents of tables, and recomputes which tables are
+    /// captured.
+    ///
+    /// A child of an excluded parent may stop being captured. No table becomes captured as a
+    /// result.
     pub(crate) fn set_families(&mut self, families: Families, filter: &Filter) {
         if std::mem::replace(&mut self.families, families) != self.families {
             self.select(filter);
@@ -229,7 +249,8 @@ impl Inventory {
         self.lineage(table).last().unwrap_or(table)
     }
 
-    /// Returns the number that a table's column has in the root of its partition tree.
+    /// Returns the number (`attnum`) that a partition's column has in the topmost partitioned table
+    /// above it.
     pub(crate) fn number_in_root(&self, table: &Table, column: &Attribute) -> i16 {
         let namesake = |root: &Table| {
             root.columns.iter().find(|other| other.name == column.name).map(|other| other.number)
@@ -237,7 +258,7 @@ impl Inventory {
         table.parent.and_then(|_| namesake(self.root(table))).unwrap_or(column.number)
     }
 
-    /// Returns the tables whose column rules apply to a table, without its former parents.
+    /// Returns the current parent tables whose column exclusions and masks also apply to `table`.
     pub(crate) fn rule_lineage(&self, table: &Table) -> Lineage {
         let is_below = |other: &&Table| self.lineage(other).skip(1).any(|up| up.oid == table.oid);
         let partitions = table.partitioned.then(|| self.tables.values().filter(is_below));
@@ -249,7 +270,11 @@ impl Inventory {
         }
     }
 
-    /// Forgets each partition key that has a hidden column, because bounds show its values (rule R10).
+    /// Clears the partition key of each table that is partitioned by an excluded or masked column.
+    ///
+    /// Partition bounds are then not delivered. They would reveal values of that column.
+    ///
+    /// See rule R10 in `docs/reference/invariants.md`.
     pub(crate) fn conceal_partition_keys(&mut self, rules: &ColumnRules) {
         let is_concealed = |table: &&Table| {
             let names = rule_names(&table.name, &self.ancestors(table));
@@ -266,7 +291,8 @@ impl Inventory {
         }
     }
 
-    /// Returns the transactions that altered a composite type within a type, or a type within it.
+    /// Returns the ids of the transactions that altered the composite type `type_oid`, or a
+    /// composite type nested in `type_oid`.
     pub(crate) fn composite_changes(&self, type_oid: u32) -> Vec<u32> {
         let (mut changes, mut open) = (Vec::new(), vec![(type_oid, false)]);
         while let Some((oid, is_field)) = open.pop() {
@@ -295,7 +321,8 @@ impl Inventory {
         self.lineage(table).skip(1).chain(self.inherited(table))
     }
 
-    /// Returns the captured tables and their excluded partitions, which are published with them.
+    /// Returns the captured tables and all their partitions. Excluded partitions are included,
+    /// because publishing a parent also publishes them.
     pub(crate) fn below_captured(&self) -> impl Iterator<Item = &Table> {
         self.tables.values().filter(|table| self.lineage(table).any(|it| it.is_captured))
     }
@@ -310,15 +337,18 @@ impl Inventory {
         self.tables.values().filter(|table| table.is_captured)
     }
 
-    /// Returns the table under whose name the rows of `table` are delivered, or `None` if they are
-    /// not delivered.
+    /// Returns the table whose name appears in the records for the rows of `table`: either `table`
+    /// itself or a partitioned table above it.
+    ///
+    /// Returns `None` if the rows are not delivered.
     pub(crate) fn output_of(&self, table: &Table) -> Option<&Table> {
         let output = self.tables.get(&table.published.as_ref()?.as_oid)?;
         let via_root = self.publication.as_ref()?.via_root;
         (output.is_captured && (via_root || !output.partitioned)).then_some(output)
     }
 
-    /// Returns the tables under whose names records are delivered.
+    /// Returns the tables whose names appear in change records. This excludes partitions that are
+    /// published under the name of their partitioned table.
     pub(crate) fn outputs(&self) -> impl Iterator<Item = &Table> {
         self.captured().filter(|table| self.output_of(table).is_some_and(|it| it.oid == table.oid))
     }
@@ -334,8 +364,11 @@ impl Inventory {
         }
     }
 
-    /// Returns the highest label OID up to `limit` in a type, and a digest of the labels up to it.
-    /// Adding an enum label therefore leaves the earlier digest valid, and renaming one does not.
+    /// Hashes the enum labels and field names of a type and its nested types, in order to detect
+    /// renamed labels. Returns the highest label OID that was hashed, and the hash.
+    ///
+    /// Only labels whose OID is at most `limit` are hashed. Passing the OID from an earlier call as
+    /// `limit` therefore ignores labels that were added since.
     pub(crate) fn label_digest(&self, type_oid: u32, limit: u32) -> Option<(u32, String)> {
         let (mut hash, mut highest, mut open) = (Sha256::new(), None, vec![type_oid]);
         while let Some(oid) = open.pop() {

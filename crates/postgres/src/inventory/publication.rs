@@ -1,7 +1,7 @@
-//! A publication, and the rules by which it covers a table.
+//! The catalog data of a publication, and the logic that decides whether it includes a table.
 //!
-//! The view `pg_publication_tables` is not used. It ignores the transaction's snapshot, and it waits
-//! for locks on the tables.
+//! The view `pg_publication_tables` is not used, because it ignores the transaction's snapshot and
+//! waits for locks on the tables.
 
 use std::collections::HashMap;
 
@@ -10,51 +10,58 @@ use super::Table;
 /// A table that a publication lists.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Member {
-    /// `oid:xmin` of its row in `pg_publication_rel`.
+    /// The version of the table's row in `pg_publication_rel`, formatted as `oid:xmin`.
     pub(crate) row: String,
-    /// The numbers and names in its column list.
+    /// The number (`attnum`) and name of each column in the table's column list, if it has one.
     pub(crate) columns: Option<Vec<(i16, String)>>,
     pub(crate) has_row_filter: bool,
 }
 
-/// A publication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Publication {
-    /// `oid:xmin` of its row in `pg_publication`.
+    /// The version of the publication's row in `pg_publication`, formatted as `oid:xmin`.
     pub(crate) row: String,
     pub(crate) owner: u32,
-    /// Whether the connector's user may alter it.
+    /// Whether the connector's user may alter the publication.
     pub(crate) is_owned: bool,
     pub(crate) all_tables: bool,
-    /// The operations that it does not publish, such as `truncate`.
+    /// The operations that the publication omits, such as `truncate`.
     pub(crate) omitted: Vec<String>,
-    /// Whether partitions appear under the name of the partitioned table.
+    /// Whether changes to partitions are published under the name of the partitioned table
+    /// (`publish_via_partition_root`).
     pub(crate) via_root: bool,
-    /// Whether it publishes stored generated columns (PostgreSQL 18 and later).
+    /// Whether the publication includes stored generated columns (PostgreSQL 18 and later).
     pub(crate) generated: bool,
     pub(crate) members: HashMap<u32, Member>,
-    /// `oid:xmin` of the catalog row of each schema that it lists.
+    /// The schemas that the publication lists, by name. Each value is the version of the listing's
+    /// catalog row, formatted as `oid:xmin`.
     pub(crate) schemas: HashMap<String, String>,
 }
 
-/// The way in which a publication covers one table.
+/// The settings with which a publication includes one table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Published {
-    /// The table under whose name its changes are sent.
+    /// The OID under which the table's changes are sent: the table's own, or that of a partitioned
+    /// parent.
     pub(crate) as_oid: u32,
-    /// One string for each way in which the publication covers the table, made of catalog row
-    /// versions. Any statement that interrupts that coverage changes the string, so an unchanged
-    /// string proves continuous coverage.
+    /// One version string for each way in which the publication includes the table, such as by name
+    /// or through its schema.
+    ///
+    /// Each string is built from the versions of catalog rows. If the same string is found in two
+    /// catalog reads, the table was published the whole time between them.
     pub(crate) paths: Vec<String>,
-    /// Whether the publication lists the table itself, which makes `SET UNLOGGED` fail.
+    /// Whether the publication lists this table by name. PostgreSQL rejects `ALTER TABLE ... SET
+    /// UNLOGGED` on such a table.
     pub(crate) is_listed: bool,
-    /// The column list that applies.
+    /// The numbers and names of the published columns, if the publication has a column list for the
+    /// table.
     pub(crate) columns: Option<Vec<(i16, String)>>,
     pub(crate) has_row_filter: bool,
 }
 
 impl Publication {
-    /// Returns how the first table of `lineage` is covered. The others are its ancestors.
+    /// Returns how the publication includes the table `lineage[0]`, or `None` if it does not. The
+    /// rest of `lineage` are that table's partitioned parents.
     pub(super) fn covers(&self, lineage: &[&Table]) -> Option<Published> {
         let table = lineage.first().filter(|table| table.is_logged)?;
         let (mut paths, mut links, mut top) = (Vec::new(), String::new(), table);

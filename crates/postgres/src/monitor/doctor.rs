@@ -10,10 +10,11 @@ use crate::preflight::start_decision::{Slot, invalidation, slot_without_offset};
 use crate::preflight::{self, WalSenders, role};
 use crate::settings::{Adopt, Settings};
 
-/// Checks a connector's database and returns the findings.
+/// Checks a connector's database for `highwater doctor`, and returns the findings.
 ///
 /// # Errors
-/// If the database cannot be queried. Anything that would prevent a start is a finding instead.
+/// If the database cannot be queried. A problem that would prevent the connector from starting is
+/// returned as a finding, not as an error.
 pub(crate) async fn examine(
     settings: &Settings,
     offset: Option<&SourceOffset>,
@@ -125,7 +126,8 @@ fn is_given_up(slot: Option<&Slot>) -> bool {
     matches!(status, Some("lost" | "unreserved"))
 }
 
-/// Returns the warning for a slot that `connector show` reports as retaining too much WAL.
+/// Converts the report about a slot that retains too much WAL into a warning for `highwater
+/// doctor`.
 fn of_hold(hold: Hold) -> Finding {
     let reason = "if the slot is not read, the server's disk fills or the slot is invalidated";
     Finding::new(Severity::Warning, code::WAL_HELD, hold.says, reason, hold.remedy)

@@ -1,5 +1,7 @@
-//! Checks the server periodically: the slot, the publication and the captured tables. Also holds the
-//! doctor's checks. Each check opens its own connection, so none stays open.
+//! Periodic background checks of the replication slot, the publication and the captured tables, and
+//! the checks of `highwater doctor`.
+//!
+//! Each check opens its own connection and closes it afterwards.
 
 pub(crate) mod doctor;
 pub(crate) mod survey;
@@ -20,10 +22,11 @@ use crate::settings::Settings;
 use crate::snapshot::Background;
 use crate::tracking::compare::{Files, Survey};
 
-/// The limit on one check.
+/// The timeout of one periodic check of the server.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The minimum pause between two checks, even if the stream requests one.
+/// The minimum pause between two checks of the server, even if the task requests an immediate
+/// check.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state that the background checks share with the task.
@@ -31,25 +34,26 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 struct Shared {
     /// The slot's WAL retention; `None` if the slot does not exist.
     holding: Option<WalRetention>,
-    /// The time since which the slot holds too much WAL.
+    /// The time at which the slot's retained WAL rose above the warning threshold.
     above: Option<Instant>,
     trouble: Option<ConnectorError>,
-    /// One sentence for each finding, with its remedy.
+    /// The current warnings for the task's status. Each has an error code, the problem and its
+    /// remedy.
     warnings: Vec<String>,
-    /// The cause, while checks fail.
+    /// The error of the last periodic check, if that check failed.
     failure: Option<String>,
-    /// The stored table state that the next catalog survey needs. Set when the task is ready for
-    /// that survey.
+    /// The stored table state that the next catalog check needs. Set when the task is ready for
+    /// that check.
     files: Option<Files>,
     survey: Option<Box<Survey>>,
-    /// Whether another read of the catalog (a survey) was requested after the last one began.
+    /// Whether the task has requested a new catalog check since the last one began.
     is_outdated: bool,
-    /// The number of barriers that were requested.
+    /// The number of catch-up requests (barriers) that the task has received.
     barriers: u64,
 }
 
 impl Shared {
-    /// Logs each finding once, when it appears.
+    /// Replaces the current warnings with `findings`, and logs the ones that are new.
     fn warn(&mut self, findings: Vec<Finding>) {
         let mut warnings = Vec::new();
         for finding in findings {
@@ -63,7 +67,8 @@ impl Shared {
     }
 }
 
-/// The periodic checks of one task. They end when this is dropped.
+/// A handle to a task's periodic background checks of the server. Dropping the handle stops the
+/// checks.
 #[derive(Debug)]
 pub(crate) struct Watch {
     settings: Arc<Settings>,
@@ -73,8 +78,10 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    /// Starts the background checks, seeded with the findings from task startup. Catalog surveys
-    /// begin after [`Self::compared`].
+    /// Starts the periodic background checks, with `findings` as the initial warnings.
+    ///
+    /// Only the replication slot is checked until [`Self::compared`] is first called. After that,
+    /// the tables are checked too.
     pub(crate) fn spawn(settings: &Arc<Settings>, findings: Vec<Finding>) -> Self {
         let (shared, wake) = (Arc::<Mutex<Shared>>::default(), Arc::new(Notify::new()));
         shared.lock().warn(findings);
@@ -104,8 +111,10 @@ impl Watch {
         Self { settings, shared, wake, _work: work }
     }
 
-    /// Tells the background checks that the task is ready for the next catalog survey. `files` is
-    /// the part of the stored table state that the survey needs.
+    /// Tells the background monitor that the task is ready for the next catalog check.
+    ///
+    /// `files` has each table's last known data file, which the check uses to detect rewritten
+    /// tables.
     pub(crate) fn compared(&self, files: Files) {
         let mut shared = self.shared.lock();
         shared.files = Some(files);
@@ -114,14 +123,16 @@ impl Watch {
         }
     }
 
-    /// Requests the next read of the catalog (a survey) without waiting for the check interval.
+    /// Requests an immediate catalog check, instead of waiting for the check interval.
     pub(crate) fn hurry(&self) {
         self.shared.lock().is_outdated = true;
         self.wake.notify_one();
     }
 
-    /// Requests a survey for a barrier. Returns the [`Survey::barriers`] of the surveys that begin
-    /// from now on.
+    /// Requests an immediate catalog check on behalf of a catch-up request (barrier), and returns
+    /// the request's sequence number.
+    ///
+    /// A check that begins after this call has at least that number in [`Survey::barriers`].
     pub(crate) fn request_barrier(&self) -> u64 {
         let mut shared = self.shared.lock();
         shared.barriers += 1;
@@ -135,7 +146,7 @@ impl Watch {
         self.shared.lock().survey.take()
     }
 
-    /// Returns the reason that changes are missing from the stream.
+    /// Returns an error if a background check found that the replication stream is missing changes.
     pub(crate) fn trouble(&self) -> Option<ConnectorError> {
         self.shared.lock().trouble.clone()
     }

@@ -1,4 +1,5 @@
-//! Widens the publication, and takes the survey that the stored table state is compared with.
+//! Adds new tables to the publication, and reads the catalog for comparison with the stored table
+//! state.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,10 +14,10 @@ use crate::schema::partition::Place;
 use crate::settings::Settings;
 use crate::tracking::compare::{Files, KnownFile, Survey};
 
-/// Runs a plan's statements.
+/// Runs the SQL statements that create the publication or add tables to it.
 ///
 /// # Errors
-/// When the server refuses one.
+/// When the server rejects a statement.
 pub(crate) async fn publish(
     settings: &Settings,
     catalog: &Catalog,
@@ -50,8 +51,10 @@ pub(crate) async fn publish(
     Ok(())
 }
 
-/// Adds the new matching tables to the publication, and returns the inventory after that. A table
-/// that the server does not accept now is left for the next time.
+/// Adds newly matching tables to the publication, and returns the tables and the publication as
+/// they are afterwards.
+///
+/// A table that cannot be added now, for example because it is locked, is retried on the next call.
 ///
 /// # Errors
 /// When the catalog cannot be read.
@@ -90,7 +93,10 @@ pub(crate) async fn widen(
     Ok((inventory, point))
 }
 
-/// Returns the captured tables that are empty, among those that are new or have a new file or parent.
+/// Returns the OIDs of the captured tables that are empty.
+///
+/// Only tables that differ from `files` are examined: new tables, and tables with a new data file
+/// or a new parent.
 ///
 /// # Errors
 /// When the server cannot be queried.
@@ -108,13 +114,14 @@ pub(crate) async fn empty_tables(
     Ok(catalog.empty_tables(&oids).await?.into_iter().collect())
 }
 
-/// Builds a survey: the inventory, the WAL position that the stream must reach before it is
-/// applied, and probes of the tables whose data files differ from `files`. A probe checks whether
-/// the table is empty or kept its older rows.
+/// Prepares the result of a catalog check for comparison with the stored table state.
+///
+/// For each table whose data file differs from the one in `files`, queries whether the table is
+/// empty or still has its older rows. Also records the WAL position that the stream must reach
+/// before the comparison.
 ///
 /// # Errors
-///
-/// When the server cannot be queried, or a probed table is locked.
+/// When the server cannot be queried, or one of the queried tables is locked.
 pub(crate) async fn survey(
     catalog: &Catalog,
     (inventory, mut point): (Inventory, QueryPoint),

@@ -1,16 +1,22 @@
-//! Reads Debezium's offsets, for a pipeline that is taken over from Debezium (rule R6).
+//! Reads offsets that Debezium wrote, so that Highwater can take over from a Debezium connector.
 //!
-//! Debezium stores numbers (`PostgresOffsetContext`). `lsn_commit` is the end of the last fully
-//! delivered transaction. `lsn_proc` and `lsn` identify the last delivered message. `snapshot` is
-//! set during a snapshot. Debezium confirms `lsn_commit` to the slot, so the next transaction is
-//! resent in full, although part of it may already be in the topics.
+//! Debezium stores LSNs as numbers (see its class `PostgresOffsetContext`). `lsn_commit` is the end
+//! of the last fully delivered transaction. `lsn_proc` and `lsn` identify the last delivered
+//! message. `snapshot` is set during a snapshot.
+//!
+//! Debezium confirms `lsn_commit` to the slot. The server therefore resends the next transaction in
+//! full, although part of it may already be in the topics.
+//!
+//! See rule R6 in `docs/reference/invariants.md`.
 
 use highwater_connector::SourceOffset;
 
 use crate::offset::lsn::Lsn;
 
-/// Fields of Debezium's offsets (`PostgresOffsetContext`, `SourceInfo`, `TransactionContext` and the contexts of
-/// incremental snapshots).
+/// The field names that a Debezium offset may have.
+///
+/// They come from Debezium's classes `PostgresOffsetContext`, `SourceInfo` and
+/// `TransactionContext`, and from its incremental snapshot contexts.
 const FIELDS: &[&str] = &[
     "lsn",
     "lsn_proc",

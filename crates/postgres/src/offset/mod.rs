@@ -1,18 +1,17 @@
 //! The stored offset, and the lightweight position that each record carries.
 //!
-//! The offset is a flat map of primitives, as Kafka Connect requires. "Safe" means durable in the
-//! log.
+//! The offset is a flat map of primitives, as Kafka Connect requires.
 //!
 //! | Field | Meaning |
 //! |---|---|
 //! | `v` | format version: 2 with `tables`, otherwise 1 |
 //! | `state` | see [`State`] |
 //! | `slot`, `system_id`, `timeline`, `database` | the slot and server of the position |
-//! | `lsn` | every transaction whose commit record starts before it is safe |
-//! | `commit_lsn`, `event_index` | a partly safe transaction, and its number of safe events |
+//! | `lsn` | every transaction whose commit record starts before this LSN is durable in the log |
+//! | `commit_lsn`, `event_index` | a partly delivered transaction, and its number of durable events |
 //! | `standby` | true if the position was read from a standby |
 //! | `publication` | `oid:xmin` of the publication; in version 1, JSON that also names every table |
-//! | `tables` | the covered records of the state topic, as a [`StateMark`] |
+//! | `tables` | the last committed record of the state topic, as a [`StateMark`] |
 //! | `snapshot` | version 1 only: JSON text with the progress of every table |
 //!
 //! Any other field is kept and written back.
@@ -35,11 +34,14 @@ use crate::offset::xid::Horizon;
 /// The phase that the connector has reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum State {
-    /// A slot is about to be created (rule P3).
+    /// The connector is about to create its replication slot. This state is stored first, so that
+    /// after a crash the connector knows that the slot is its own.
+    ///
+    /// See rule P3 in `docs/reference/invariants.md`.
     Intent,
-    /// Tables are being read.
+    /// The initial snapshot is reading the existing rows of the tables.
     Snapshot,
-    /// Changes are being read.
+    /// The connector is streaming changes from the replication slot.
     #[default]
     Streaming,
     /// Tables are being read under `snapshot.mode=initial_only`, which keeps no slot.
@@ -59,22 +61,29 @@ impl State {
         }
     }
 
-    /// Returns true if the offset belongs to no slot.
+    /// Returns true for the states of `snapshot.mode=initial_only`, which keeps no replication
+    /// slot.
     pub(crate) const fn is_slotless(self) -> bool {
         matches!(self, Self::SnapshotOnly | Self::Complete)
     }
 }
 
-/// Identifies the records of the state topic that an offset covers (rule P9).
+/// A pointer, stored in the source offset, to the last committed record of the topic that holds the
+/// table state.
+///
+/// See rule P9 in `docs/reference/invariants.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct StateMark {
-    /// A random number. Records of another epoch are ignored.
+    /// A random id that all state topic records of this table state share. When the state is
+    /// loaded, records with another id are ignored.
     pub(crate) epoch: u64,
-    /// The sequence number of the last covered record.
+    /// The sequence number of the last committed record in the state topic.
     pub(crate) sequence: u64,
-    /// The number of entries after applying those records. A mismatch reveals a lost record.
+    /// The expected number of table state entries. A different count after loading means that a
+    /// state record was lost.
     pub(crate) entries: usize,
-    /// The transaction snapshot in which the tables had that state.
+    /// The `xmin` and `xmax` of the transaction snapshot in which the table state was read from the
+    /// catalog.
     pub(crate) horizon: Horizon,
 }
 
@@ -108,7 +117,7 @@ pub(crate) struct TableProgress {
     pub(crate) done: bool,
 }
 
-/// A parsed source offset.
+/// The connector's source offset, parsed into typed fields.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct StoredOffset {
     pub(crate) state: State,
@@ -122,14 +131,17 @@ pub(crate) struct StoredOffset {
     pub(crate) database: Option<String>,
     /// Whether the position was read from a standby, whose timeline can change during streaming.
     pub(crate) is_standby: bool,
-    /// The text of the field `publication`. An operator removes it to accept the publication as it is.
+    /// The version (`oid:xmin`) of the publication's catalog row, used to detect that the
+    /// publication was altered.
+    ///
+    /// An operator can remove this field from the offset to accept such a change.
     pub(crate) publication: Option<String>,
-    /// Identifies the records of the state topic that this offset covers. `None` until the state of
-    /// the tables is stored.
+    /// A pointer to the last committed record of the topic that holds the table state. `None` until
+    /// that state is first stored.
     pub(crate) tables: Option<StateMark>,
     /// Every transaction whose commit record starts before this LSN is durable in the log.
     pub(crate) lsn: Lsn,
-    /// The next transaction, if some of its events are durable.
+    /// The first transaction after `lsn`, if some of its events are already durable in the log.
     pub(crate) partial: Option<Partial>,
     /// The snapshot progress of each table in a version 1 offset.
     pub(crate) snapshot: Vec<TableProgress>,
@@ -149,7 +161,7 @@ pub(crate) struct Partial {
 /// An error in parsing an offset.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum OffsetError {
-    /// Written by a later release.
+    /// The offset has a newer format version than this release supports.
     #[error("the offset has format version {0}; this release supports versions 1 and 2")]
     Version(i64),
     /// A field has an invalid value.
@@ -182,7 +194,8 @@ pub(crate) const FIELDS: [&str; 13] = [
 ];
 
 impl StoredOffset {
-    /// Parses an offset. Only `lsn` is required, and an intent may omit it.
+    /// Parses a source offset. The only required field is `lsn`, and even that may be absent if
+    /// `state` is `intent`.
     ///
     /// # Errors
     /// When a field or the format version is invalid.
@@ -218,7 +231,8 @@ impl StoredOffset {
         })
     }
 
-    /// Converts a Debezium offset, which has no server identity.
+    /// Converts an offset that Debezium wrote. The result has only an LSN, because Debezium does
+    /// not store the server's identity.
     fn taken_over(offset: &SourceOffset) -> Result<Self, OffsetError> {
         let lsn = debezium::position(offset).map_err(|why| wrong(offset, "lsn", why))?;
         Ok(Self { lsn, ..Self::default() })
@@ -234,13 +248,16 @@ impl StoredOffset {
         offset
     }
 
-    /// Returns the publication's catalog row versions that a version 1 offset lists for each table.
-    /// The publication's own row is under the empty name.
+    /// Parses the `publication` field of an offset in format version 1.
+    ///
+    /// The result maps each table name to the versions of the catalog rows that publish the table.
+    /// The key `""` maps to the version of the publication's own row.
     pub(crate) fn listed_rows(&self) -> Option<HashMap<String, String>> {
         serde_json::from_str(self.publication.as_deref()?).ok()
     }
 
-    /// Returns the fields that do not change with each record.
+    /// Serializes the offset fields that stay the same from one record to the next, such as the
+    /// slot name.
     fn fixed(&self) -> SourceOffset {
         let mut offset = SourceOffset(self.rest.clone());
         offset.set("v", if self.tables.is_some() || self.state.is_slotless() { 2 } else { 1 });
@@ -366,23 +383,26 @@ fn snapshot_text(tables: &[TableProgress]) -> String {
     Value::Object(tables.iter().map(entry).collect()).to_string()
 }
 
-/// Creates the positions of records, which share the constant fields of the offset.
+/// A factory for the source positions of records. The positions share one copy of the offset fields
+/// that do not change.
 #[derive(Clone, Debug)]
 pub(crate) struct Positions(Arc<SourceOffset>);
 
 impl Positions {
-    /// Returns positions that have the other fields of `offset`.
+    /// Creates a position factory that takes its constant fields, such as the slot name, from
+    /// `offset`.
     pub(crate) fn new(offset: &StoredOffset) -> Self {
         Self(Arc::new(offset.fixed()))
     }
 
-    /// Returns the position at an LSN, inside a transaction if that part is given.
+    /// Returns the source position for `lsn`. `partial` is set if the position is in the middle of
+    /// a transaction.
     pub(crate) fn at(&self, (lsn, partial): Reached) -> Arc<dyn Position> {
         Arc::new(PgPosition { base: Arc::clone(&self.0), lsn, partial })
     }
 }
 
-/// The position after one record.
+/// The position from which the connector resumes once a given record is durable.
 #[derive(Clone, Debug)]
 struct PgPosition {
     base: Arc<SourceOffset>,
@@ -390,7 +410,8 @@ struct PgPosition {
     partial: Option<Partial>,
 }
 
-/// A comparable stream position: the durable LSN, then the partly durable transaction.
+/// A position in the change stream: an LSN before which all transactions are complete, and the
+/// progress within the next transaction, if any. Positions sort in stream order.
 pub(crate) type Reached = (Lsn, Option<Partial>);
 
 impl Position for PgPosition {

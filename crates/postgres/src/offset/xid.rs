@@ -1,4 +1,5 @@
-//! Transaction ids, and which commits a query could see.
+//! Compares transaction ids, and decides whether a committed transaction is visible in a
+//! transaction snapshot.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,26 +14,28 @@ pub(crate) const fn precedes(first: u32, second: u32) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Commit {
     pub(crate) xid: u32,
-    /// The start of its commit record.
+    /// The LSN at which the transaction's commit record starts.
     pub(crate) lsn: Lsn,
 }
 
-/// The bounds of a transaction snapshot. Ids before `xmin` had ended, and ids from `xmax` on had not.
+/// The `xmin` and `xmax` of a transaction snapshot. When the snapshot was taken, all transactions
+/// before `xmin` had ended, and none from `xmax` on had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Horizon {
     pub(crate) xmin: u32,
     pub(crate) xmax: u32,
 }
 
-/// The commits that a transaction snapshot contains.
+/// A transaction snapshot, used to decide whether a query could see a given commit.
 ///
-/// An LSN cannot express this on a primary. A commit is in the WAL, and is streamed, before it is
-/// visible, for as long as it waits for a synchronous standby.
+/// On a primary, comparing LSNs is not enough. While a commit waits for a synchronous standby, it
+/// is already in the WAL and in the replication stream, but is not yet visible to queries.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Visibility {
     pub(crate) horizon: Horizon,
     running: Vec<u32>,
-    /// The replay position of a standby before the snapshot. A standby lists no running transactions.
+    /// On a standby, the WAL replay position read just before the snapshot was taken. It is needed
+    /// because a standby's snapshot lists no running transactions.
     pub(crate) replayed: Option<Lsn>,
 }
 
@@ -59,7 +62,8 @@ impl Visibility {
             && self.running.iter().all(|xid| !other.has_ended(*xid))
     }
 
-    /// Returns true if a top-level transaction of a primary had ended.
+    /// Returns true if transaction `xid` had ended when the snapshot was taken. Valid only for
+    /// top-level transactions on a primary.
     pub(crate) fn has_ended(&self, xid: u32) -> bool {
         precedes(xid, self.horizon.xmax) && !self.running.contains(&xid)
     }

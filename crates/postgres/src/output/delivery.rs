@@ -1,4 +1,5 @@
-//! Writes the records of snapshots and of the table state, between transactions.
+//! Builds the records that are written between streamed transactions: snapshot rows, snapshot
+//! markers and table state records.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::pgoutput::Tuple;
 use crate::schema::table_schema::Table;
 use crate::tracking::Tracker;
 
-/// The number of recent table changes that the status shows.
+/// The maximum number of messages about recently changed tables that the task's status shows.
 const NOTICES: usize = 10;
 
 /// The position and time that the records of a snapshot carry.
@@ -28,8 +29,10 @@ pub(crate) struct Stamp {
     time_us: i64,
     pub(crate) mark: SnapshotMark,
     pub(crate) xid: Option<u32>,
-    /// Whether the records belong to a first snapshot. The table descriptions of such a snapshot
-    /// begin at `position` instead of just before it.
+    /// Whether the records belong to an initial snapshot.
+    ///
+    /// If true, a table schema that is stored with these records takes effect at `position`.
+    /// Otherwise it takes effect one byte of WAL earlier.
     pub(crate) is_exported: bool,
 }
 
@@ -38,30 +41,38 @@ impl Stamp {
         Self { lsn, position: lsn.sortable(), time_us, mark, xid: None, is_exported: false }
     }
 
-    /// Returns the position of a description that applies from the next commit on.
+    /// Returns the LSN one byte before this one, as sortable text.
+    ///
+    /// A schema version that is stored at the returned position also applies to a transaction that
+    /// commits exactly at this LSN.
     pub(crate) fn just_before(&self) -> String {
         Lsn(self.lsn.0.saturating_sub(1)).sortable()
     }
 }
 
-/// The record builder, the table state and the current position. The first snapshot uses it, and
-/// then passes it to the stream.
+/// The state needed to produce records: the record builder, the table state and the current WAL
+/// position. The initial snapshot uses it first, and then hands it to the streaming phase.
 #[derive(Debug)]
 pub(crate) struct Delivery {
     pub(crate) output: Output,
     pub(crate) tracker: Tracker,
-    /// The stream's position between two transactions.
+    /// The position in the replication stream up to which transactions have been turned into
+    /// records.
     pub(crate) at: Reached,
     /// The event index of the next snapshot record.
     pub(crate) index: u64,
     /// Whether the offset must be stored before anything else is written.
     pub(crate) must_store: bool,
-    /// The warnings about hidden columns and repeated rows.
+    /// The status warnings about excluded or masked columns, and about rows that are delivered
+    /// twice.
     pub(crate) warnings: Warnings,
-    /// The recent table changes, as sentences.
+    /// Messages about recently changed tables, for the task's status.
     pub(crate) notices: VecDeque<String>,
     pub(crate) described: Described,
-    /// The position and event index below which an earlier run has written all events to the trail.
+    /// The WAL position and event index of the end of the connector's change topic (the trail) when
+    /// the task started.
+    ///
+    /// Events before this position are already in the topic.
     pub(crate) trail_end: Option<(String, u64)>,
 }
 
@@ -81,8 +92,10 @@ impl Delivery {
         }
     }
 
-    /// Appends records for the unwritten changes to the table state. The last record carries the
-    /// new position, so the changes count once its offset is stored.
+    /// Appends a state topic record for each unwritten change to the table state.
+    ///
+    /// Only the last record carries an offset that refers to the new state. A restart therefore
+    /// ignores the changes unless that offset was stored.
     pub(crate) fn flush(&mut self, items: &mut Vec<SourceItem>) {
         if self.tracker.header().index != self.index {
             self.tracker.header_mut().index = self.index;
@@ -95,7 +108,8 @@ impl Delivery {
         }
     }
 
-    /// Flushes, and requires the offset to be stored before anything else is written.
+    /// Appends records for pending table state changes, and requires their offset to be stored
+    /// before any further record is written.
     pub(crate) fn checkpoint(&mut self, items: &mut Vec<SourceItem>) {
         self.flush(items);
         self.must_store = true;
@@ -107,7 +121,8 @@ impl Delivery {
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
     }
 
-    /// Writes a snapshot row, unless the table's topic already has it.
+    /// Appends the record for a snapshot row. Skips the row if an interrupted run of the snapshot
+    /// already wrote it to the table's topic.
     pub(crate) fn row(
         &mut self,
         table: &Table,
@@ -134,8 +149,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Writes a tombstone for a key that vanished from the table without a delete. `key` holds the
-    /// topic partition and the record key.
+    /// Appends a tombstone for a key that is in the table's topic but no longer in the table. `key`
+    /// is the topic partition and the serialized record key.
     pub(crate) fn tombstone(
         &mut self,
         table: &Table,
@@ -162,7 +177,7 @@ impl Delivery {
         cleanup.op(&stamp.position).map_or(Ok(()), |op| self.mark(table, op, stamp, items))
     }
 
-    /// Writes a record that has no row.
+    /// Writes a control record without row data, such as a snapshot marker.
     pub(super) fn mark(
         &mut self,
         table: &Table,
@@ -177,7 +192,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Returns the origin of the next record between transactions, and counts that record.
+    /// Returns the source position for the next record that is outside a transaction, and
+    /// increments the event index.
     fn next_origin<'a>(&mut self, stamp: &'a Stamp) -> Origin<'a> {
         self.index += 1;
         Origin {

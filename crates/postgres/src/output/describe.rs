@@ -1,5 +1,7 @@
-//! Turns a table's columns into a stored description with ids, and announces the change (rules R4,
-//! R9 and R10).
+//! Creates the stored schema versions (descriptions) of tables, and emits `ddl` records for schema
+//! changes.
+//!
+//! See rules R4, R9 and R10 in `docs/reference/invariants.md`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,60 +24,64 @@ use crate::schema::table_schema::{CatalogColumn, Definition, Table, TableFacts, 
 
 const HIDDEN_COLUMNS: &str = "hidden columns";
 
-/// A table's name and columns as the stream or the catalog shows them, from which its description
-/// is built.
+/// The inputs for building a stored schema version of a table: its name and columns, as seen in the
+/// replication stream or the catalog.
 #[derive(Debug)]
 pub(crate) struct Shape<'a> {
     pub(crate) oid: u32,
     pub(crate) name: &'a TableName,
-    /// The columns and the identity. [`Delivery::resolve`] sets the table's id and hidden columns.
+    /// The table's columns and replica identity. [`Delivery::resolve`] later adds the table id and
+    /// the excluded or masked columns.
     pub(crate) observed: ObservedColumns,
-    /// The id of each column in `observed`, with the ids of the other columns whose values it may
-    /// hold, such as the inputs of a generated column.
+    /// The id of each column in `observed`. Each entry also lists the columns whose values it could
+    /// reveal, such as the inputs of a generated column.
     pub(crate) origins: Vec<ColumnName>,
     pub(crate) facts: &'a TableFacts,
 }
 
-/// The table description that was found or created for a `Shape`.
+/// A schema version of a table, with the column exclusions and masks that apply to it.
 #[derive(Debug)]
 pub(crate) struct Version {
     pub(crate) resolved: Resolved,
     /// The column exclusions and masks that apply to this description.
     pub(crate) rules: ColumnRules,
-    /// The reason to read the table again, if the change leaves consumers with wrong values.
+    /// The reason that the table needs a new snapshot, if this schema change leaves consumers with
+    /// wrong values.
     pub(crate) doubt: Option<String>,
 }
 
-/// The point in the database's history that a table's newest description reflects: a streamed
-/// commit, or the transaction snapshot of a query.
+/// The time at which a table's latest schema was observed: either a streamed commit, or the
+/// transaction snapshot of a catalog query.
 #[derive(Clone, Debug)]
 pub(crate) enum Moment {
     Commit(Commit),
     Query(Visibility),
 }
 
-/// Remembers which tables were described after the last catalog check, so that an older read of the
-/// catalog cannot undo their changes.
+/// Records when each table's stored schema was last updated, so that the result of an older catalog
+/// query cannot overwrite a newer schema.
 #[derive(Debug, Default)]
 pub(crate) struct Described {
-    /// The point in history that each such description reflects, by table OID. It is also recorded
-    /// for the root of the table's partition tree.
+    /// The commit or query snapshot in which each table's schema was last observed, by table OID.
+    ///
+    /// A change to a partition is also recorded for the topmost partitioned table above it.
     moments: HashMap<u32, Moment>,
 }
 
 impl Described {
-    /// Notes that the table `oid`, in the partition tree of `root`, has a new description.
+    /// Records that the table `oid` got a new schema version at `moment`. `root` is the topmost
+    /// partitioned table above it, or the table itself.
     pub(crate) fn note(&mut self, oid: u32, root: u32, moment: &Moment) {
         self.moments.extend([oid, root].map(|oid| (oid, moment.clone())));
     }
 
-    /// Returns true if a table's description is newer than a query. Describing the table from that
-    /// query would undo a change.
+    /// Returns true if the stored schema of table `oid` is newer than the snapshot of a catalog
+    /// query. The query's result must then not replace it.
     pub(crate) fn is_after(&self, oid: u32, query: &Visibility) -> bool {
         self.moments.get(&oid).is_some_and(|moment| !moment.is_in(query))
     }
 
-    /// Forgets the descriptions whose changes are visible in `check`, the transaction snapshot of a
+    /// Stops tracking the schema updates that are visible in `check`, the transaction snapshot of a
     /// catalog check.
     pub(super) fn forget(&mut self, check: &Visibility) {
         self.moments.retain(|_, moment| !moment.is_in(check));
@@ -92,7 +98,8 @@ impl Moment {
 }
 
 impl Delivery {
-    /// Returns the description of the table `oid` that consumers have just before `at`.
+    /// Returns the schema version of the table `oid` that is in effect just before the stream
+    /// position `at`.
     pub(crate) fn previous(
         &self,
         oid: u32,
@@ -106,8 +113,10 @@ impl Delivery {
         )
     }
 
-    /// Applies the configured column exclusions and masks to a table. Uses the table's earlier
-    /// descriptions, so that a hidden column stays hidden after a rename.
+    /// Determines which of a table's columns are excluded or masked.
+    ///
+    /// The table's earlier schema versions are consulted too, so that a column stays excluded or
+    /// masked after it is renamed.
     pub(super) fn follow(&self, shape: &mut Shape<'_>, at: At<'_>) -> Followed {
         let rules = &self.output.settings.options.columns;
         let Shape { oid, name, observed, origins, facts } = shape;
@@ -125,7 +134,8 @@ impl Delivery {
         rules.follow(&self.output.shared.history, &table, at)
     }
 
-    /// Finds or creates the description of a table at a position and event index.
+    /// Returns the table's schema version at the stream position `at`. Adds a new version to the
+    /// schema history if `shape` differs from the version in effect there.
     pub(crate) fn resolve(&mut self, mut shape: Shape<'_>, at: At<'_>) -> Version {
         let Followed { rules, hidden, warnings, revealed } = self.follow(&mut shape, at);
         let Shape { oid, name, mut observed, origins, facts } = shape;
@@ -149,8 +159,8 @@ impl Delivery {
         Version { resolved, rules, doubt }
     }
 
-    /// Replaces the warnings about a table's columns that are hidden although no configured
-    /// exclusion or mask names them.
+    /// Sets or clears the status warning about a table's columns that are withheld from records
+    /// although the configuration does not name them.
     pub(super) fn warn_about_columns(&mut self, oid: u32, warnings: &[String]) {
         match warnings.is_empty() {
             true => self.warnings.clear(HIDDEN_COLUMNS, oid),
@@ -158,12 +168,13 @@ impl Delivery {
         }
     }
 
-    /// Returns the version of a table that a snapshot reads. If the version is new, appends its
-    /// description and any `ddl` record to `items`. `replaces` is true if the snapshot is about to
-    /// replace all rows that consumers have.
+    /// Returns the schema version for a table that a snapshot is reading.
+    ///
+    /// If the version is new, appends its schema record and any `ddl` record to `items`. `replaces`
+    /// is true if the snapshot replaces all of the table's rows downstream.
     ///
     /// # Errors
-    /// When the table cannot have its topic or its key.
+    /// When the table's topic name or key is unusable.
     pub(crate) fn describe(
         &mut self,
         target: &Target,
@@ -222,8 +233,10 @@ impl Delivery {
         Ok(table)
     }
 
-    /// Returns true if a change is written as a `ddl` record. The first description of a table that
-    /// existed at the first start is not a change.
+    /// Returns true if a schema change must be emitted as a `ddl` record.
+    ///
+    /// Per-table topics have no `ddl` records. No record announces the creation of a table that
+    /// already existed at the connector's first start.
     pub(crate) fn is_announced(&self, oid: u32, change: &SchemaChange) -> bool {
         let is_new = self.tracker.table(oid).is_some_and(|state| {
             // Consumers that keep partitions together learn of an empty root only from this record.
@@ -233,7 +246,8 @@ impl Delivery {
         !self.output.is_per_table() && (is_new || !change.is_creation())
     }
 
-    /// Appends the `ddl` record and the description of a version that begins between transactions.
+    /// Appends the `ddl` record and the schema record for a schema change that was detected outside
+    /// a streamed transaction.
     pub(super) fn announce(
         &mut self,
         oid: u32,
@@ -257,8 +271,11 @@ impl Delivery {
     }
 }
 
-/// Gives the columns in a partition's bounds the names that they have in its description. The bounds
-/// come from the catalog, which can show a rename that the stream has not reached.
+/// Replaces the column names in a partition's bounds with the names that those columns have in
+/// `observed`.
+///
+/// The bounds come from the current catalog, which may already show a column rename that the stream
+/// has not reached.
 fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[CatalogColumn]) {
     let ObservedColumns { columns, identity, .. } = observed;
     let described = |name: &str| {
@@ -284,14 +301,17 @@ fn rename_partition_keys(observed: &mut ObservedColumns, root: u32, catalog: &[C
     }
 }
 
-/// Returns the reason text for reading a table again because `column` is no longer excluded or
-/// masked.
+/// Returns the message that explains that a table needs a new snapshot because `column` is no
+/// longer excluded or masked.
 pub(super) fn revealed_cause(column: &str) -> String {
     format!("changed: column {column} is no longer hidden")
 }
 
-/// Recomputes the schema change of a table that joined or left a partition tree, matching columns
-/// by name. Column ids contain the root's OID, so they all change although the columns stay.
+/// Recomputes the schema change of a table that was attached or detached as a partition, matching
+/// old and new columns by name instead of by id.
+///
+/// A column id contains the OID of the topmost partitioned table. Attaching or detaching therefore
+/// changes every column id, although the columns are the same.
 fn pair_by_name_across_trees(resolved: &mut Resolved) {
     let (after, Some(before)) = (&resolved.description, &resolved.before) else { return };
     if before.identity.id != after.identity.id || root_of(before) == root_of(after) {
@@ -302,8 +322,10 @@ fn pair_by_name_across_trees(resolved: &mut Resolved) {
     resolved.change = SchemaChange::between(Some(&before), after);
 }
 
-/// Returns a reason to read the table again, if its schema change may leave consumers with values
-/// that the source does not have.
+/// Returns the reason that a table needs a new snapshot after a schema change, if it needs one.
+///
+/// That is the case if a column's new type may change its values, or if it is unknown whether a
+/// column was renamed or replaced.
 fn doubt_about(resolved: &Resolved) -> Option<String> {
     let before = resolved.before.as_ref()?;
     let type_oid = |description: &TableDescription, id: &Option<String>| {
@@ -323,8 +345,8 @@ fn doubt_about(resolved: &Resolved) -> Option<String> {
     })
 }
 
-/// Returns the reason text for reading a table again because the catalog does not show whether
-/// `column` was renamed or replaced.
+/// Returns the message that explains that a table needs a new snapshot because the catalog does not
+/// show whether `column` was renamed or replaced.
 pub(crate) fn unproven_cause(column: &str) -> String {
     format!("changed: the catalog does not prove whether column {column} was renamed or replaced")
 }

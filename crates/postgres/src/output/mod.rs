@@ -1,4 +1,5 @@
-//! Passes snapshot rows and streamed changes to the change model, which builds the records. No I/O.
+//! Passes snapshot rows and streamed changes to the `highwater_cdc` crate, which encodes them as
+//! records. No I/O.
 
 pub(crate) mod delivery;
 pub(crate) mod describe;
@@ -39,7 +40,7 @@ const SOURCE_FIELDS: &[(&str, Type)] = &[
     ("origin_lsn", Type::Int64),
 ];
 
-/// PostgreSQL's fields in the envelope's `source`.
+/// The PostgreSQL-specific fields of a change record's `source` block, such as `txId` and `lsn`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Source {
     xid: Option<u32>,
@@ -76,20 +77,23 @@ pub(crate) fn format(settings: &Settings) -> Format {
     }
 }
 
-/// Builds the records of one task.
+/// Encodes a task's snapshot rows, changes and table schemas as records.
 #[derive(Debug)]
 pub(crate) struct Output {
-    /// The table versions, the topics, and the records of the newest event.
+    /// The record builder from `highwater_cdc`, which all database connectors use. It keeps the
+    /// table schemas, the topic names and the records built for the latest event.
     pub(crate) shared: source::Output,
     pub(crate) settings: Arc<Settings>,
     schema_topic: Arc<str>,
     database: String,
-    /// The placeholder table in the `source` block of a logical decoding message.
+    /// An empty table schema that fills the `source` block in the records of logical decoding
+    /// messages, which belong to no table.
     message_table: Option<TableSchema>,
 }
 
 impl Output {
-    /// Returns the output of a task that continues after the `stored` table descriptions.
+    /// Creates the record builder for a task. `stored` has the table schemas that earlier runs
+    /// stored.
     pub(crate) fn new(
         settings: &Settings,
         database: &str,
@@ -113,12 +117,13 @@ impl Output {
         self.shared.factory.generation = generation;
     }
 
-    /// Returns PostgreSQL's fields for a record at `lsn`.
+    /// Returns the PostgreSQL-specific fields of the `source` block for a record at `lsn`.
     pub(crate) fn source(&self, xid: Option<u32>, lsn: Lsn) -> Source {
         Source { xid, lsn, has_modes: self.settings.modes.is_some() }
     }
 
-    /// Returns true if a row can be skipped, by error tolerance or by an operator's permission.
+    /// Returns true if undeliverable rows may be skipped, because errors are tolerated or because
+    /// an operator has listed rows to skip.
     pub(crate) fn may_skip_rows(&self) -> bool {
         self.shared.is_tolerant || !self.settings.options.skips.is_empty()
     }
@@ -128,7 +133,7 @@ impl Output {
         self.shared.factory.route.is_per_table()
     }
 
-    /// Returns the record that stores a table description.
+    /// Builds the record that stores a table's schema version in the schema topic.
     pub(crate) fn description(
         &self,
         description: &TableDescription,
@@ -137,27 +142,27 @@ impl Output {
         description_record(&self.schema_topic, description, position)
     }
 
-    /// Returns the topic of a table's records.
+    /// Returns the name of the topic for a table's records.
     ///
     /// # Errors
-    /// When another table has that topic, or Kafka would reject its name.
+    /// When another table already uses that topic, or Kafka would reject its name.
     pub(crate) fn topic(&mut self, name: &TableName) -> Result<Arc<str>, ConnectorError> {
         self.shared.topic(name).map_err(|error| ConnectorError { code: code::TOPIC_NAME, ..error })
     }
 
-    /// Prepares a version of a table for its rows.
+    /// Builds the schema and key layout needed to encode the rows of a table.
     ///
     /// # Errors
-    /// When the table cannot have its topic, or its key has no Debezium form.
+    /// When the table's topic name is unusable, or Debezium's format for a key column is unknown.
     pub(crate) fn table(&mut self, definition: Definition<'_>) -> Result<Table, ConnectorError> {
         let topic = self.topic(definition.name)?;
         Table::new(definition, &self.settings, &self.database, topic)
     }
 
-    /// Prepares a version of a table for records without rows.
+    /// Builds a table schema for control records that carry no row, such as snapshot markers.
     ///
     /// # Errors
-    /// When the table cannot have its topic.
+    /// When the table's topic name is unusable.
     pub(crate) fn bare_table(
         &mut self,
         description: &TableDescription,
@@ -172,11 +177,14 @@ impl Output {
         })
     }
 
-    /// Appends the records of a change to those of [`Self::shared`]. A row that cannot be delivered
-    /// becomes a gap record if errors are tolerated or the row is listed.
+    /// Builds the records of a row change and appends them to [`Self::shared`].
+    ///
+    /// A row that cannot be delivered is skipped if errors are tolerated, or if an operator has
+    /// allowed skipping that row. A gap record, which tells consumers that a change is missing, is
+    /// then built instead.
     ///
     /// # Errors
-    /// When the row cannot be delivered, and that is not tolerated. Nothing is appended then.
+    /// When the row can be neither delivered nor skipped. Nothing is appended then.
     pub(crate) fn change(
         &mut self,
         table: &Table,

@@ -1,4 +1,7 @@
-//! Describes tables from the catalog: at a start, and at each check for changes that no row followed.
+//! Updates the stored table schemas from the catalog, at startup and at each periodic check.
+//!
+//! The replication stream shows a schema change only with the table's next row change. Reading the
+//! catalog also detects DDL on idle tables.
 
 use std::sync::Arc;
 
@@ -26,27 +29,28 @@ enum Order {
     /// A table was dropped. Drops come first, so that another table can take the name.
     Drop,
     Alteration,
-    /// A partition left its parent. This comes last, so that its bounds use the column names from
-    /// after the alterations.
+    /// A partition was detached or dropped. This change is emitted after column renames, so that
+    /// the partition bounds in its record use the new column names.
     Departure,
 }
 
-/// The new table descriptions from one catalog check. They are in the in-memory schema history, but
-/// not yet in the log.
+/// The new table schema versions that one catalog check produced. They have been added to the
+/// in-memory schema history, but are not yet written to the log.
 #[derive(Debug)]
 pub(crate) struct Revision<'a> {
     inventory: &'a Inventory,
     stamp: Stamp,
     position: String,
     versions: Vec<(u32, Resolved)>,
-    /// Whether consumers have rows that a change can leave wrong.
+    /// Whether consumers have already received rows, which a schema change could make stale.
     has_consumers: bool,
-    /// Whether a table was left for the next check, because its description is newer than the inventory.
+    /// Whether the update of some table's schema was postponed to the next catalog check. That
+    /// happens if the stored schema is newer than the catalog data of this check.
     pub(crate) is_incomplete: bool,
 }
 
 impl<'a> Revision<'a> {
-    /// Begins a revision whose descriptions apply to the commits from `at` on.
+    /// Starts an empty set of schema updates that take effect at the LSN `at`.
     pub(crate) fn new(inventory: &'a Inventory, at: Lsn, has_consumers: bool) -> Self {
         let stamp = Stamp::new(at, now_us(), SnapshotMark::True);
         let position = stamp.just_before();
@@ -60,16 +64,17 @@ impl<'a> Revision<'a> {
         }
     }
 
-    /// Returns the OIDs of the tables that have a new description.
+    /// Returns the OIDs of the tables that got a new schema version.
     pub(crate) fn tables(&self) -> impl Iterator<Item = u32> {
         self.versions.iter().map(|(oid, _)| *oid)
     }
 }
 
 impl Delivery {
-    /// Updates the existing table descriptions to match the catalog as read in `revision`. Call
-    /// this before `Tracker::compare`, which needs the reasons to read tables again that this
-    /// records.
+    /// Updates the stored table schemas to match the catalog data in `revision`.
+    ///
+    /// Also records which tables need a new snapshot, so it must be called before
+    /// `Tracker::compare`.
     pub(crate) fn revise(&mut self, revision: &mut Revision<'_>) {
         let (inventory, prefix) = (revision.inventory, self.tracker.header().id_prefix.clone());
         self.described.forget(&inventory.visibility);
@@ -111,9 +116,11 @@ impl Delivery {
         }
     }
 
-    /// Describes the tables that have no description yet, if consumers or column exclusions and
-    /// masks need one. `is_read` returns true for a table whose snapshot follows; that snapshot
-    /// announces the table instead.
+    /// Creates a first schema version for captured tables that have none.
+    ///
+    /// A version is created only if consumers must be told about the table, or if the table has
+    /// excluded or masked columns. `is_read` returns true for a table that a snapshot is about to
+    /// read. The snapshot tells consumers about that table instead.
     pub(crate) fn introduce(
         &mut self,
         revision: &mut Revision<'_>,
@@ -140,9 +147,12 @@ impl Delivery {
         }
     }
 
-    /// Adds ids to the descriptions that Highwater 0.2.0 stored, and applies changed column
-    /// exclusions and masks to stored descriptions. Their columns are not updated from the catalog,
-    /// because the stream may be far behind it.
+    /// Updates the stored table schemas after a restart, for a changed configuration or a newer
+    /// release.
+    ///
+    /// Applies the current column exclusions and masks. Adds table and column ids to schemas that
+    /// Highwater 0.2.0 stored without them. The columns themselves are not updated from the
+    /// catalog, because the stream may lag far behind the catalog.
     pub(crate) fn refresh(&mut self, revision: &mut Revision<'_>) {
         let (inventory, position) = (revision.inventory, revision.position.clone());
         let has_rules = !self.output.settings.options.columns.is_empty();
@@ -200,8 +210,10 @@ impl Delivery {
         }
     }
 
-    /// Appends the descriptions and `ddl` records of a revision. They precede the table state from
-    /// the same catalog check, so that a crash cannot lose them.
+    /// Appends the schema records and `ddl` records that one catalog check produced.
+    ///
+    /// Call this before writing the table state from the same check. Otherwise a crash between the
+    /// two could lose these records.
     ///
     /// # Errors
     /// When a record cannot be built.
@@ -215,8 +227,10 @@ impl Delivery {
             .try_for_each(|(oid, resolved)| self.announce(*oid, resolved, &revision.stamp, items))
     }
 
-    /// Reports that some changes of a table were not delivered and that a snapshot replaces them.
-    /// Logs a warning and, on a trail, appends a gap record.
+    /// Reports that some changes of a table were not delivered, and that a snapshot replaces them.
+    ///
+    /// Logs a warning. If all tables share one topic (the trail), also appends a gap record that
+    /// informs consumers.
     ///
     /// # Errors
     /// When the record cannot be built.
@@ -241,8 +255,8 @@ impl Delivery {
         Ok(())
     }
 
-    /// Returns the newest description of the table that is now called `name`, or else of the last
-    /// table that had this name.
+    /// Returns the newest schema version of the table called `name`. If no table has that name now,
+    /// returns the version of the last table that had it.
     pub(crate) fn newest(&self, name: &TableName) -> Option<Arc<TableDescription>> {
         let (history, text) = (&self.output.shared.history, name.to_string());
         let mut outputs =
@@ -251,8 +265,11 @@ impl Delivery {
         own.filter(|own| own.table == text).or_else(|| history.newest(&text))
     }
 
-    /// Returns true if `description` is of a partitioned root table into which consumers merge the
-    /// rows of its separately delivered partitions (`consumers.follow.ids`).
+    /// Returns true if `description` is the schema of a partitioned table that consumers rebuild
+    /// from its partitions.
+    ///
+    /// With `consumers.follow.ids`, each partition is delivered under its own name, and consumers
+    /// merge the partitions into one table.
     pub(crate) fn describes_merged_root(&self, description: &TableDescription) -> bool {
         let oid = self.tracker.header().id_prefix.oid(description.identity.id.as_deref());
         let is_root = |state: &TableState| {
@@ -266,8 +283,11 @@ impl Delivery {
             && oid.and_then(|oid| self.tracker.table(oid)).is_some_and(is_root)
     }
 
-    /// Returns true if `table` is a partitioned root table into which consumers merge the rows of
-    /// its separately delivered partitions (`consumers.follow.ids`).
+    /// Returns true if `table` is a top-level partitioned table that consumers rebuild from its
+    /// partitions.
+    ///
+    /// With `consumers.follow.ids`, each partition is delivered under its own name, and consumers
+    /// merge the partitions into one table.
     fn is_merged_root(&self, inventory: &Inventory, table: &Table) -> bool {
         self.output.settings.follows_ids
             && table.is_captured
@@ -277,7 +297,8 @@ impl Delivery {
             && inventory.output_of(table).is_none()
     }
 
-    /// Returns true if a table's descriptions list its columns.
+    /// Returns true if the table's stored schema must include its columns, rather than only its
+    /// name and parents.
     fn has_columns(&self, inventory: &Inventory, table: &Table) -> bool {
         inventory.output_of(table).is_some_and(|output| output.oid == table.oid)
             || self.is_merged_root(inventory, table)
@@ -311,8 +332,10 @@ impl Delivery {
         !self.follow(&mut shape, (&revision.position, self.index)).hidden.is_empty()
     }
 
-    /// Returns true if another table took the table name in `before`, and that table's description
-    /// is not newer than `inventory`.
+    /// Returns true if another table has used the table name in `before` since that schema version
+    /// was stored.
+    ///
+    /// Returns false if the other table's schema is newer than the catalog data in `inventory`.
     fn has_lent_name(&self, inventory: &Inventory, before: &TableDescription) -> bool {
         let prefix = &self.tracker.header().id_prefix;
         let holder = self.output.shared.history.newest(&before.table);
@@ -369,14 +392,17 @@ impl Delivery {
         }
     }
 
-    /// Returns true if consumers are told of removed tables and partitions. They are not told if
-    /// the connector skips deletes, because they then keep all rows.
+    /// Returns true if dropped tables and partitions are reported to consumers. They are not
+    /// reported if the connector skips deletes, because consumers are then meant to keep all rows.
     fn reports_removals(&self) -> bool {
         !self.output.settings.skipped.delete
     }
 
-    /// Describes a dropped partition with the current columns of its root. Consumers that merge all
-    /// partitions into one table would otherwise keep the columns of the partition's last change.
+    /// Stores a schema version for a dropped partition that has the current columns of its
+    /// partitioned table.
+    ///
+    /// Some consumers merge all partitions into one table. Without this version, that table would
+    /// keep the columns that the partition had at its last change.
     fn restore_root_columns(
         &mut self,
         revision: &mut Revision<'_>,
@@ -425,8 +451,11 @@ impl Delivery {
         }
     }
 
-    /// Updates the parents in the description of a table whose rows are not delivered under its own
-    /// name. A partition that is delivered under its root's name is described without columns.
+    /// Updates the list of parent tables in a table's stored schema. Used for tables whose own name
+    /// does not appear in change records.
+    ///
+    /// If the table is a partition that is published under the name of its partitioned table, the
+    /// schema is stored without columns.
     fn describe_place(
         &mut self,
         revision: &mut Revision<'_>,
@@ -445,7 +474,8 @@ impl Delivery {
         }
     }
 
-    /// Adds a description that differs from the previous one only in the table's name and parents.
+    /// Adds a schema version that changes only the table's name or its parents. If `is_change` is
+    /// false, the version produces no `ddl` record.
     fn add_place(
         &mut self,
         revision: &mut Revision<'_>,
@@ -466,9 +496,10 @@ impl Delivery {
         self.keep(revision, oid, resolved);
     }
 
-    /// Adds a description with the former parents and bounds of each partition that left its root
-    /// before it was ever described. The `ddl` record for its removal is computed against that
-    /// description.
+    /// Stores a first schema version for each detached or dropped partition that has none.
+    ///
+    /// The version has the partition's former parents and bounds. The `ddl` record for the removal
+    /// is derived from it.
     fn describe_departing(&mut self, revision: &mut Revision<'_>) {
         if self.output.is_per_table() || !self.reports_removals() {
             return;
@@ -491,8 +522,8 @@ impl Delivery {
         departing.into_iter().for_each(|(oid, place)| self.add_place(revision, oid, place, false));
     }
 
-    /// Updates the parent names and key column names in the description of a detached or dropped
-    /// partition, because they may have been renamed.
+    /// Updates the stored schema of a detached or dropped partition with the current names of its
+    /// former parents and of their partition key columns.
     fn rename_bounds(&mut self, revision: &mut Revision<'_>, oid: u32, before: &TableDescription) {
         let mut place = before.clone();
         for parent in &mut place.identity.parents {

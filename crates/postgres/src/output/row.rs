@@ -1,4 +1,5 @@
-//! Presents pgoutput's tuples as the change model's rows.
+//! Adapts pgoutput's tuples to the row interface of the `highwater_cdc` crate, which encodes
+//! records.
 
 use bytes::Bytes;
 use highwater_cdc::schema::ColumnSchema;
@@ -22,14 +23,15 @@ pub(crate) enum RowError {
     KeyMissing(String),
     #[error(transparent)]
     Value(#[from] ValueError),
-    /// The size, and the row as far as it was received if it was too large to buffer.
+    /// The row exceeds the size limit. Holds the row's size in bytes and, if the message was
+    /// truncated, the values that were received.
     #[error("the row has {0} bytes, which exceeds the record limit")]
     TooLarge(usize, Option<Tuple>),
 }
 
 impl RowError {
-    /// Returns the cause without column values, because readers of gap records may not be allowed
-    /// to see them.
+    /// Formats the error without any column values. The text goes into the record that reports a
+    /// skipped row, whose readers may not be allowed to see the values.
     pub(crate) fn without_values(&self) -> String {
         match self {
             Self::Value(ValueError::Unrepresentable(column, _)) => {
@@ -42,7 +44,8 @@ impl RowError {
     }
 }
 
-/// A row before a change, or after it if `new` is set.
+/// The column values of one row. They are the values after the change if `new` is set, and
+/// otherwise the values before it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Image<'a> {
     table: &'a Table,
@@ -51,12 +54,14 @@ pub(crate) struct Image<'a> {
 }
 
 impl<'a> Image<'a> {
-    /// Returns a row before a change.
+    /// Wraps the old row of an UPDATE or DELETE. Fails if the number of values does not match the
+    /// table.
     pub(crate) fn before(table: &'a Table, old: &'a OldTuple) -> Result<Self, RowError> {
         Self { table, old: Some(old), new: None }.counted(old.tuple())
     }
 
-    /// Returns a row after an insert, or in a snapshot.
+    /// Wraps a new row, or a row read by a snapshot. Fails if the number of values does not match
+    /// the table.
     pub(crate) fn after(table: &'a Table, new: &'a Tuple) -> Result<Self, RowError> {
         Self { table, old: None, new: Some(new) }.counted(new)
     }
@@ -66,7 +71,11 @@ impl<'a> Image<'a> {
         if expected == found { Ok(self) } else { Err(RowError::Count { expected, found }) }
     }
 
-    /// Returns the old value, if the server sent it. A key tuple has NULL for the other columns.
+    /// Returns the value that the column at `index` had before the change, or `None` if the server
+    /// did not send it.
+    ///
+    /// When the server sends only the old key, it fills the other columns with NULL. Those NULLs
+    /// count as not sent.
     fn old_cell(&self, index: usize) -> Option<&'a pgoutput::Cell> {
         let old = self.old?;
         old.tuple().0.get(index).filter(|cell| match (cell, old) {
@@ -77,7 +86,8 @@ impl<'a> Image<'a> {
         })
     }
 
-    /// Returns the cell of the image. `None` if the server did not send the column.
+    /// Returns the value of the column at `index`, or `None` if the server did not send that
+    /// column.
     #[inline]
     fn sent(&self, index: usize) -> Option<&'a pgoutput::Cell> {
         match self.new.and_then(|new| new.0.get(index)) {
@@ -90,13 +100,15 @@ impl<'a> Image<'a> {
         self.sent(index) == Some(&pgoutput::Cell::Null)
     }
 
-    /// Returns true if the image lacks a TOASTed value.
+    /// Returns true if a column value is missing because the server omitted an unchanged TOASTed
+    /// value.
     pub(crate) fn has_unchanged(&self) -> bool {
         let count = self.table.schema.columns().len();
         (0..count).any(|index| self.sent(index) == Some(&pgoutput::Cell::Unchanged))
     }
 
-    /// Returns the text of the key's columns, if the table has a key and the image has all of it.
+    /// Returns the row's key values as text. Returns `None` if the table has no key, or if a key
+    /// value is missing from the row.
     pub(crate) fn key(&self) -> Option<Key> {
         let cell = |(index, column): (usize, &ColumnSchema)| match self.sent(index)? {
             pgoutput::Cell::Text(text) => {
@@ -113,8 +125,9 @@ impl<'a> Image<'a> {
             .filter(|key| !key.is_empty())
     }
 
-    /// Returns the row as a JSON object of texts for a dead letter. Invalid bytes are replaced, and
-    /// excluded and masked columns are left out.
+    /// Formats the row for a dead letter record, as a JSON object with string values.
+    ///
+    /// Invalid UTF-8 is replaced. Excluded and masked columns are left out.
     pub(crate) fn lossy(&self) -> Bytes {
         let cell = |(index, column): (usize, &ColumnSchema)| match self.sent(index)? {
             pgoutput::Cell::Text(text) => {
@@ -166,7 +179,8 @@ impl Row for Image<'_> {
     }
 }
 
-/// Writes `money` in any locale as a plain decimal. The server prints exactly `scale` fraction digits.
+/// Converts a locale-formatted `money` value to a plain decimal, such as `$1,234.50` to `1234.50`.
+/// `scale` is the number of fraction digits in `text`.
 fn amount<'s>(text: &str, scale: i32, out: &'s mut String) -> &'s str {
     out.clear();
     out.extend(text.contains(['-', '(']).then_some('-'));
@@ -177,10 +191,11 @@ fn amount<'s>(text: &str, scale: i32, out: &'s mut String) -> &'s str {
     out
 }
 
-/// Returns the operation of an UPDATE.
+/// Converts a pgoutput UPDATE to a change operation with its old and new rows.
 ///
 /// # Errors
-/// When a tuple does not fit the table, or per-table topics could not notice a key change.
+/// When a tuple does not match the table's columns, or per-table topics need the old key and the
+/// server did not send it.
 pub(crate) fn update<'a>(
     table: &'a Table,
     old: Option<&'a OldTuple>,

@@ -14,7 +14,8 @@ use crate::error::unreadable;
 use crate::offset::lsn::Lsn;
 
 impl Output {
-    /// Returns a record of the transaction topic, if there is one.
+    /// Builds a `BEGIN` or `END` record for the transaction metadata topic. Returns `None` if that
+    /// topic is not enabled.
     pub(crate) fn metadata(
         &self,
         values: [SchemaAndValue; 2],
@@ -27,10 +28,10 @@ impl Output {
         ))
     }
 
-    /// Returns the record of a logical decoding message.
+    /// Builds the record for a message that was written with `pg_logical_emit_message`.
     ///
     /// # Errors
-    /// When a position does not fit its field.
+    /// When a WAL position is too large for its record field.
     pub(crate) fn message(
         &mut self,
         message: (&str, &[u8]),
@@ -58,7 +59,7 @@ impl Delivery {
         self.take_side_records(items);
     }
 
-    /// Appends the notifications about snapshots.
+    /// Appends the pending notification records, which report snapshot progress.
     pub(crate) fn flush_notifications(&mut self, items: &mut Vec<SourceItem>) {
         let notifications = self.tracker.jobs.take_notifications();
         self.output.shared.notify(notifications, &self.tracker.position(self.at));

@@ -6,10 +6,11 @@ use crate::error::{code, drop_statement};
 use crate::offset::StoredOffset;
 use crate::preflight::start_decision::{Server, Slot};
 
-/// Checks that `slot` is the slot of the `stored` offset and is not in use.
+/// Checks that `slot` may be dropped: it must be the slot named in the `stored` offset, and must
+/// not be in use.
 ///
 /// # Errors
-/// With the reason that the slot must not be dropped.
+/// When the slot must not be dropped. The error gives the reason.
 pub(crate) fn check(
     name: &str,
     slot: &Slot,
@@ -45,7 +46,8 @@ pub(crate) fn check(
     }
 }
 
-/// Returns the reason, if the stored offset belongs to another slot or server.
+/// Returns an explanation if the stored offset belongs to a slot other than `name`, or to another
+/// server.
 fn other_slot(name: &str, stored: &StoredOffset, server: &Server) -> Option<String> {
     let other = stored.slot.as_deref().filter(|slot| *slot != name);
     let elsewhere = stored.system_id.as_deref().filter(|id| *id != server.system_id);

@@ -1,7 +1,9 @@
-//! Checks that a publication does not make the application's UPDATE and DELETE fail.
+//! Checks that publishing a table will not make the application's UPDATE and DELETE statements
+//! fail.
 //!
-//! PostgreSQL rejects both on a published table without a replica identity. Since release 18 it also rejects
-//! them if the identity has a generated column that is not published. Virtual columns cannot be published.
+//! PostgreSQL rejects these statements on a published table that has no replica identity.
+//! PostgreSQL 18 and later also reject them if the replica identity includes a generated column
+//! that is not published. Virtual generated columns can never be published.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +20,8 @@ use crate::settings::Settings;
 /// The publication option that covers stored generated columns.
 pub(crate) const PUBLISH_GENERATED: &str = "publish_generated_columns = stored";
 
-/// The reason that a table's replica identity cannot be published.
+/// The reason that a table's replica identity would make UPDATE and DELETE fail once the table is
+/// published.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Defect {
     Missing,
@@ -60,7 +63,8 @@ pub(super) fn defect(inventory: &Inventory, table: &Table) -> Option<Defect> {
     }
 }
 
-/// Returns the reasons that a plan would publish tables with an unusable replica identity.
+/// Returns an error for each kind of unusable replica identity among the tables that `plan` would
+/// publish.
 pub(crate) fn problems(
     settings: &Settings,
     plan: &Plan,
@@ -102,9 +106,11 @@ pub(crate) fn problems(
     kinds.into_iter().map(problem).collect()
 }
 
-/// Reports tables that are already published with an unusable replica identity, captured or not.
+/// Returns warnings about tables that are already published although their replica identity makes
+/// UPDATE and DELETE fail. Tables that are not captured are included.
 ///
-/// These are only warnings: stopping the capture would not help the application, and a table may be insert-only.
+/// These are not errors, because stopping the connector would not fix the application's statements,
+/// and because the table may only receive inserts.
 pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let published = inventory.tables.values().filter(|table| table.published.is_some());
     let defects: Vec<_> =

@@ -1,4 +1,4 @@
-//! Finds tables whose changes would not identify their rows.
+//! Finds tables whose change events would lack a usable row key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,8 @@ use crate::name::{list, quoted, rule_names};
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::Settings;
 
-/// Returns a finding for each table whose old rows lack columns that a consumer needs.
+/// Reports each table whose replica identity omits columns that consumers need in the old row of an
+/// UPDATE or DELETE.
 pub(super) fn problems(
     settings: &Settings,
     inventory: &Inventory,
@@ -69,8 +70,8 @@ fn own_key(table: &Table) -> Vec<&Attribute> {
     table.columns.iter().filter(|it| table.key.contains(&it.name)).collect()
 }
 
-/// Returns the key columns that `message.key.columns` names for the table, or else for its nearest
-/// partitioned ancestor that has such a rule.
+/// Returns the key columns that `message.key.columns` sets for the table. If the setting does not
+/// name the table, uses the nearest partitioned table above it that the setting names.
 fn chosen_key<'a>(
     settings: &Settings,
     inventory: &Inventory,
@@ -92,13 +93,15 @@ fn unpublished<'a>(
     key.into_iter().find(|column| column.is_generated() && !inventory.publishes(table, column))
 }
 
-/// Returns true if a record key of a captured table has a stored generated column that the server can publish.
+/// Returns true if a captured table's record key includes a stored generated column, and the server
+/// supports publishing such columns.
 pub(super) fn has_stored_column(settings: &Settings, inventory: &Inventory, table: &Table) -> bool {
     let mut columns = own_key(table).into_iter().chain(chosen_key(settings, inventory, table));
     inventory.version >= 180_000 && table.is_captured && columns.any(|it| it.is_stored_generated)
 }
 
-/// Returns the statement that publishes a generated column, if the server can.
+/// Returns the `ALTER PUBLICATION` statement that publishes a generated column. Returns `None` for
+/// a virtual column, or before PostgreSQL 18.
 fn publish(settings: &Settings, inventory: &Inventory, column: &Attribute) -> Option<String> {
     let name = quoted(&settings.publication);
     (inventory.version >= 180_000 && column.is_stored_generated)
@@ -161,7 +164,8 @@ pub(super) fn unpublished_choice(
     inventory.outputs().filter_map(finding).take(10)
 }
 
-/// Returns the patterns of column rules that match no column of a delivered table.
+/// Returns the configured column patterns (exclusions, masks and `message.key.columns`) that match
+/// no column of a captured table.
 fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTreeSet<&'a str> {
     let rules = &settings.options.columns;
     let qualified = |table: &Table| {
@@ -182,7 +186,7 @@ fn unmatched_columns<'a>(settings: &'a Settings, inventory: &Inventory) -> BTree
     rules.unmatched(&restricted).into_iter().chain(rules.unmatched_keys(&keyed)).collect()
 }
 
-/// Reports the items of snapshot settings that match no delivered table.
+/// Reports table names and patterns in the snapshot settings that match no captured table.
 pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let rules = &settings.options.snapshot;
     let outputs = inventory.outputs().filter(|_| rules.key().is_some());
@@ -203,7 +207,8 @@ pub(super) fn of_snapshot_rules(settings: &Settings, inventory: &Inventory) -> V
     rules.unmatched(&names).into_iter().map(finding).collect()
 }
 
-/// Reports column rules and signal table settings that cannot take effect.
+/// Returns warnings about column patterns that match nothing, `message.key.columns` that the
+/// replica identity lacks, and a missing signal table.
 pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let lacks_key = |table: &&Table| {
         let is_sent = |column: &Attribute| table.identity_columns.contains(&column.name);

@@ -1,4 +1,7 @@
-//! Reports the tables that are left out for another table's sake, and exclusions that cannot work.
+//! Checks how the include and exclude lists apply to partitions, inheriting tables and the
+//! temporary tables of online rebuild tools.
+//!
+//! Reports tables that are unexpectedly not captured, and partitions that cannot be excluded.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -18,7 +21,8 @@ struct Partitions<'a> {
     has_others: bool,
 }
 
-/// Returns true if an exclude list names a partition, or a table between it and its `root`.
+/// Returns true if an exclude list matches the partition `name`, or an intermediate partitioned
+/// table between the partition and `root`.
 fn is_excluded(
     filter: &Filter,
     root: &TableName,
@@ -29,7 +33,8 @@ fn is_excluded(
     [name].into_iter().chain(below_root).any(|it| filter.excludes(it))
 }
 
-/// Returns the roots that have excluded partitions.
+/// Returns each partitioned table that has an excluded partition whose rows are published under the
+/// partitioned table's name.
 fn roots<'a>(filter: &Filter, inventory: &'a Inventory) -> BTreeMap<&'a TableName, Partitions<'a>> {
     let mut roots: BTreeMap<_, Partitions<'_>> = BTreeMap::new();
     for table in inventory.captured().filter(|it| !it.partitioned) {
@@ -46,11 +51,14 @@ fn roots<'a>(filter: &Filter, inventory: &'a Inventory) -> BTreeMap<&'a TableNam
     roots
 }
 
-/// Checks that no excluded partition is published under the name of a captured root. A list that
-/// excludes all partitions of a root is a common way to select only the root, and causes a warning.
+/// Checks that no partition is excluded whose rows are published under the name of a captured
+/// partitioned table.
+///
+/// Such rows cannot be told apart from the rows of the other partitions. Excluding all partitions
+/// is allowed, with a warning, because it is a common way to select only the partitioned table.
 ///
 /// # Errors
-/// When a list excludes only some of them.
+/// When some, but not all, partitions of such a table are excluded.
 pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
     match roots(&settings.filter, inventory).into_iter().find(|(_, it)| it.has_others) {
         Some((root, partitions)) => Err(inseparable(root, &list(partitions.excluded))),
@@ -58,12 +66,14 @@ pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), Co
     }
 }
 
-/// Applies [`check`] to a new partition that appears in the stream. The partition and each of its
-/// `siblings` are passed with the names of their ancestors.
+/// Checks that a newly seen partition is not excluded, when its rows are published under the name
+/// of the partitioned table `root`; see [`check`].
+///
+/// `siblings` are the other partitions of `root`. Each partition is passed with the names of the
+/// tables above it.
 ///
 /// # Errors
-///
-/// As [`check`].
+/// When the new partition is excluded, but another partition of `root` is not.
 pub(crate) fn check_new_partition<'a>(
     filter: &Filter,
     root: &TableName,
@@ -97,7 +107,8 @@ fn inseparable(root: &TableName, excluded: &str) -> ConnectorError {
     )
 }
 
-/// Returns the warnings about work tables, and about the children of excluded and included tables.
+/// Returns warnings about the temporary tables of online rebuild tools, and about child tables of
+/// excluded or included tables.
 pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let warning = |what: String, reason: &str, remedy: &str| {
         Finding::new(Severity::Warning, code::NOT_PUBLISHED, what, reason, remedy)

@@ -1,7 +1,10 @@
-//! Decides whether a start, a publication, an offset edit or dropping a slot is safe. No I/O.
+//! Safety checks that run before the connector starts, changes the publication, accepts an edited
+//! offset or drops a slot. No I/O.
 //!
 //! Publishing a table without a replica identity makes the application's UPDATE and DELETE fail, so
-//! such a table is never published (rule R8).
+//! such a table is never published.
+//!
+//! See rule R8 in `docs/reference/invariants.md`.
 
 pub(crate) mod drop_slot;
 pub(crate) mod identity;
@@ -28,32 +31,33 @@ use plan::Plan;
 /// The server's settings and free slots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Capacity {
-    /// `wal_level`.
+    /// The server's `wal_level` setting, such as `logical`.
     pub(crate) wal_level: String,
-    /// `max_replication_slots`.
+    /// The maximum number of replication slots (`max_replication_slots`).
     pub(crate) slots: i64,
-    /// The slots that exist.
+    /// The number of replication slots that exist on the server.
     pub(crate) slots_used: i64,
     /// Whether the server is a standby.
     pub(crate) in_recovery: bool,
-    /// `hot_standby_feedback`.
+    /// Whether the server's `hot_standby_feedback` setting is on.
     pub(crate) has_standby_feedback: bool,
     /// Whether `synchronized_standby_slots` is set.
     pub(crate) waits_for_standbys: bool,
-    /// `server_version_num`.
+    /// The server's version (`server_version_num`), such as 150018.
     pub(crate) version: i32,
 }
 
-/// The server's WAL senders.
+/// The server's limit on WAL sender processes, and the number in use.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WalSenders {
-    /// `max_wal_senders`.
+    /// The maximum number of WAL sender processes (`max_wal_senders`).
     pub(crate) senders: i64,
     /// The number of WAL senders in use.
     pub(crate) senders_used: i64,
 }
 
-/// Checks that the server can serve a start that creates `new_slots` slots.
+/// Checks that the server's settings allow the task to start and to create `new_slots` replication
+/// slots.
 ///
 /// # Errors
 /// The error for the first server setting that prevents the start.
@@ -111,7 +115,8 @@ fn check_role_in_cluster(settings: &Settings, capacity: &Capacity) -> Result<(),
     Ok(())
 }
 
-/// Returns the error for a standby that cannot be read. It is retried, because a promotion clears it.
+/// Returns the error for a standby server from which changes cannot be read. The error is
+/// retriable, because promoting the standby resolves it.
 pub(crate) fn standby(why: &str) -> ConnectorError {
     ConnectorError::again(
         code::STANDBY,
@@ -120,7 +125,8 @@ pub(crate) fn standby(why: &str) -> ConnectorError {
     )
 }
 
-/// Reports settings under which a failover or a standby can lose the slot or changes.
+/// Returns warnings about failover and standby settings that could cause the replication slot, or
+/// changes, to be lost.
 pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<Finding> {
     let warning = |what, reason, remedy| {
         Finding::new(Severity::Warning, code::FAILOVER, what, reason, remedy)
@@ -142,12 +148,13 @@ pub(crate) fn server_warnings(settings: &Settings, capacity: &Capacity) -> Vec<F
     feedback.into_iter().chain(overtaking).collect()
 }
 
-/// Checks the tables and the publication, and plans how to create or extend the publication. A
-/// table that cannot be published is an error at the first start (`is_first`), and a warning
-/// afterwards.
+/// Checks the tables and the publication, and plans how to create or extend the publication.
+///
+/// A table that cannot be published is an error at the connector's first start (`is_first`), and
+/// only a warning at later starts.
 ///
 /// # Errors
-/// The first problem, with the tables that have it.
+/// The first problem found. The error names the affected tables.
 pub(crate) fn check(
     settings: &Settings,
     inventory: &Inventory,
@@ -157,7 +164,8 @@ pub(crate) fn check(
     problems.into_iter().next().map_or(Ok(plan), Err)
 }
 
-/// Like [`check`], but returns every problem. The plan can be run only if there is none.
+/// Checks the tables and the publication, and returns all problems with a plan for changing the
+/// publication. The plan may be run only if there are no problems.
 pub(crate) fn table_problems(
     settings: &Settings,
     inventory: &Inventory,
@@ -198,7 +206,8 @@ pub(crate) fn table_problems(
     (plan, problems)
 }
 
-/// Returns everything about the tables that an operator should fix, but that does not stop the task.
+/// Returns warnings about table problems that an operator should fix, but that do not stop the
+/// task.
 pub(crate) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let mut findings = unpublished::warnings(settings, inventory);
     if settings.snapshot.streams() {
@@ -233,8 +242,10 @@ fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), Conne
     Ok(())
 }
 
-/// Returns the error for a dropped publication. Recreating it does not help, because the server
-/// decodes each change with the catalog as of that change.
+/// Returns the error for a publication that was dropped.
+///
+/// Recreating the publication does not help. The server looks up the publication as of the time of
+/// each change, and it did not exist then.
 pub(crate) fn publication_gone(settings: &Settings, how: &str) -> ConnectorError {
     let name = &settings.publication;
     let what = format!(
@@ -243,10 +254,11 @@ pub(crate) fn publication_gone(settings: &Settings, how: &str) -> ConnectorError
     refusal(code::PUBLICATION, what, begin_again(Some(&settings.slot)))
 }
 
-/// Checks that the publication sends every change of the captured tables that it covers.
+/// Checks that the publication sends all changes of the captured tables that it includes.
 ///
 /// # Errors
-/// When it is gone, leaves out an operation that is not skipped, or has a row filter.
+/// When the publication no longer exists, has a row filter, or omits an operation that is not in
+/// `skipped.operations`.
 pub(crate) fn check_publication(
     settings: &Settings,
     inventory: &Inventory,
@@ -290,8 +302,10 @@ fn omitted_operations(publication: &Publication, skipped: Skipped) -> Vec<&str> 
     publication.omitted.iter().map(String::as_str).filter(|it| !is_skipped(it)).collect()
 }
 
-/// Rejects a column list that omits a replica identity column, because UPDATE and DELETE would
-/// fail. With `REPLICA IDENTITY FULL`, every column list has that effect.
+/// Rejects a publication column list that omits a replica identity column, because PostgreSQL then
+/// rejects UPDATE and DELETE on the table.
+///
+/// With `REPLICA IDENTITY FULL`, any column list makes those statements fail.
 fn check_column_lists(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
     let breaks = |table: &&Table| {
         let Some(listed) = table.published.as_ref().and_then(|it| it.columns.as_ref()) else {

@@ -1,4 +1,6 @@
-//! Decides whether an operator may change a stored offset (rule P8).
+//! Decides whether an operator may change a stored offset.
+//!
+//! See rule P8 in `docs/reference/invariants.md`.
 
 use highwater_connector::{OffsetChange, OffsetDecision, SourceOffset};
 
@@ -11,8 +13,10 @@ use crate::preflight::start_decision::{Server, Slot, same_history, usable};
 /// The cause and the remedy of a rejected edit.
 type EditRejection = (String, String);
 
-/// Validates an offset edit against the server and the slot, without changing either. The next
-/// start requests the new position, and the slot advances once the first offset after it is stored.
+/// Validates an operator's edit of the stored offset against the server and the replication slot.
+///
+/// This function does not move the slot. The slot advances only after the task has restarted at the
+/// new position and stored an offset.
 pub(crate) fn judge(
     change: &OffsetChange,
     slot_name: &str,
@@ -58,8 +62,8 @@ fn checked(
     }))
 }
 
-/// Rejects unknown fields. With a misspelled field, the edit would succeed without moving the
-/// position.
+/// Rejects an edited offset that has unknown fields. Otherwise a misspelled field name would be
+/// accepted, and the position would not move.
 fn known_fields(
     wanted: &SourceOffset,
     current: Option<&SourceOffset>,
@@ -72,8 +76,11 @@ fn known_fields(
     }
 }
 
-/// Completes `wanted` from the stored offset. Only `lsn` can change; other fields must be omitted
-/// or equal the stored values.
+/// Validates an operator's new offset, `wanted`, and copies the fields that it omits from the
+/// `current` offset.
+///
+/// The operator may change `lsn`, and may remove `publication` or the position within a
+/// transaction. Other changes are rejected or ignored.
 fn settled(
     mut wanted: StoredOffset,
     current: Option<&StoredOffset>,

@@ -1,4 +1,4 @@
-//! Plans the statements that create or widen the publication.
+//! Plans the SQL statements that create the publication or add tables to it.
 
 use std::collections::HashSet;
 
@@ -11,23 +11,25 @@ use crate::inventory::{Inventory, Member, Publication, Table};
 use crate::name::quoted;
 use crate::settings::{Autocreate, Settings};
 
-/// Maximum number of tables in one publication statement. Each table takes a lock, and the server's
-/// lock table is shared.
+/// The maximum number of tables in one `CREATE PUBLICATION` or `ALTER PUBLICATION` statement.
+///
+/// The statement locks each table, and all sessions share the server's limited number of locks.
 const BATCH: usize = 200;
 
 /// The change to make to the publication.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Plan {
     Keep,
-    /// Create it for all tables.
+    /// Create the publication `FOR ALL TABLES`.
     CreateForAll,
-    /// Create it for the tables with these OIDs.
+    /// Create the publication for the tables with these OIDs.
     Create(Vec<u32>),
     /// Add the tables with these OIDs.
     Add(Vec<u32>),
 }
 
-/// Plans the change. After the first start, only tables without an obstacle are added.
+/// Plans how to create or extend the publication. After the first start, tables that cannot be
+/// published safely are skipped.
 ///
 /// # Errors
 /// When the publication is missing and must not be created.
@@ -130,7 +132,8 @@ impl Plan {
         }
     }
 
-    /// Returns the inventory as it would be after the plan.
+    /// Returns a copy of `inventory` that shows the tables and the publication as they would be
+    /// after this plan has run.
     pub(crate) fn applied(&self, settings: &Settings, inventory: &Inventory) -> Inventory {
         let mut publication = inventory.publication.clone().unwrap_or_else(|| Publication {
             all_tables: *self == Self::CreateForAll,

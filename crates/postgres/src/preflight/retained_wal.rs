@@ -9,7 +9,8 @@ use crate::preflight::start_decision::invalidation;
 /// The WAL retention and lag of a replication slot, as the server reports them.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct WalRetention {
-    /// `reserved`, `extended`, `unreserved` or `lost`.
+    /// The slot's `wal_status` in `pg_replication_slots`: `reserved`, `extended`, `unreserved` or
+    /// `lost`.
     pub(crate) wal_status: Option<String>,
     /// The oldest LSN that the slot retains.
     pub(crate) restart_lsn: Option<Lsn>,
@@ -49,8 +50,10 @@ impl WalRetention {
         self.wal_status.as_deref() == Some("lost") || self.invalidation.is_some()
     }
 
-    /// Returns true if the slot or the server's disk is at risk: the slot is or will soon be
-    /// invalidated, or it retains more than `warn` bytes or half of its limit.
+    /// Returns true if the slot's WAL retention needs a warning.
+    ///
+    /// That is the case if the slot is or will soon be invalidated. It is also the case if the slot
+    /// retains more than `warn` bytes, or more than half of `max_slot_wal_keep_size`.
     pub(crate) fn presses(&self, warn: u64) -> bool {
         let bound = self.limit.map_or(warn, |limit| (limit / 2).min(warn));
         let given_up = self.is_lost() || self.wal_status.as_deref() == Some("unreserved");
@@ -106,7 +109,8 @@ impl WalRetention {
         )
     }
 
-    /// Returns the known values as machine-readable facts.
+    /// Returns the slot's known retention and lag figures as name-value pairs for the task's
+    /// status.
     pub(crate) fn facts(&self, slot: &str) -> Vec<Fact> {
         let number = |name, value: Option<u64>| Some((name, value?.to_string()));
         [

@@ -1,6 +1,7 @@
-//! Finds the privileges that the connector's user lacks, without trying to use them.
+//! Finds the privileges that the connector's database user lacks, by reading the catalog.
 //!
-//! A task's start would report only the first missing privilege, so the doctor lists them all.
+//! `highwater doctor` uses this to list all missing privileges at once. Starting the task would
+//! report only the first.
 
 use std::collections::BTreeSet;
 
@@ -17,17 +18,19 @@ use crate::settings::Settings;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Role {
     pub(crate) can_replicate: bool,
-    /// Whether it is a superuser, or has a managed service's equivalent role.
+    /// Whether the user is a superuser, or has the equivalent role of a managed service.
     pub(crate) is_administrator: bool,
-    /// Whether it has CREATE on the database.
+    /// Whether the user has the CREATE privilege on the database.
     pub(crate) can_create: bool,
-    /// Whether the server is on Amazon RDS or Aurora, where a role replaces the REPLICATION attribute.
+    /// Whether the server is on Amazon RDS or Aurora. There, users are granted the
+    /// `rds_replication` role instead of the REPLICATION attribute.
     pub(crate) is_on_rds: bool,
-    /// The schemas on which it lacks USAGE.
+    /// The schemas on which the user lacks the USAGE privilege.
     pub(crate) closed_schemas: Vec<String>,
 }
 
-/// Returns the missing privileges. `plan` is what the start would do to the publication.
+/// Returns the privileges that the user lacks, including those needed to apply `plan` to the
+/// publication.
 pub(crate) fn problems(
     settings: &Settings,
     role: &Role,

@@ -8,7 +8,8 @@ use crate::inventory::Inventory;
 use crate::name::{TableName, list, quoted};
 use crate::settings::Settings;
 
-/// Checks the tables of a first snapshot before the publication and the slot are created.
+/// Checks that row-level security hides no rows from the initial snapshot. Runs before the
+/// publication and the slot are created.
 pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), ConnectorError> {
     // Only the policies of the table that a query names apply: the root's, or each partition's.
     let hidden: Vec<&TableName> =

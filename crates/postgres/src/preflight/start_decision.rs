@@ -1,4 +1,7 @@
-//! Decides how to start, from the stored offset, the slot and the server (rule P3).
+//! Compares the stored offset with the replication slot and the server, and decides whether the
+//! task resumes, starts over or fails.
+//!
+//! See rule P3 in `docs/reference/invariants.md`.
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 use highwater_database::standard_literal;
@@ -12,7 +15,7 @@ use crate::settings::Adopt;
 /// The server's identity and the end of its WAL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Server {
-    /// `system_identifier`.
+    /// The `system_identifier` that uniquely identifies the PostgreSQL cluster.
     pub(crate) system_id: String,
     /// The current timeline.
     pub(crate) timeline: u32,
@@ -39,15 +42,16 @@ pub(crate) struct Slot {
     pub(crate) confirmed_flush: Option<Lsn>,
     /// The server process that is reading the slot.
     pub(crate) active_pid: Option<i32>,
-    /// The reason that the server invalidated it (PostgreSQL 16 and later).
+    /// The reason that the server invalidated the slot (PostgreSQL 16 and later).
     pub(crate) invalidation: Option<String>,
-    /// Whether it is synchronized to standbys.
+    /// Whether the slot is synchronized to standbys for failover.
     pub(crate) is_failover: bool,
-    /// Whether it is a standby's copy of a slot on the primary.
+    /// Whether this slot is a standby's synchronized copy of a slot on the primary.
     pub(crate) is_synced: bool,
 }
 
-/// Returns why a slot was invalidated, and how to prevent that. `reason` is the server's, if it has one.
+/// Returns an explanation of why a slot was invalidated, and advice on preventing it. `reason` is
+/// the cause that the server reported, if any.
 pub(crate) fn invalidation(reason: Option<&str>) -> (String, &'static str) {
     let (cause, prevention) = match reason {
         None | Some("wal_removed") => {
@@ -86,7 +90,7 @@ pub(crate) struct StartInputs<'a> {
 /// The way in which the task starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Action {
-    /// Create the slot and start from the beginning.
+    /// Create the replication slot and start as a new connector.
     Begin,
     /// Drop the existing slot, create it again, and start with a snapshot.
     DropAndBegin,
@@ -96,10 +100,11 @@ pub(crate) enum Action {
     Resume(Box<StoredOffset>),
 }
 
-/// Chooses how to start.
+/// Decides whether the task creates a slot, adopts an existing one, or resumes from the stored
+/// offset.
 ///
 /// # Errors
-/// When no start is safe. The error has the positions and the remedy.
+/// When none of these is safe. The error gives the conflicting positions and a remedy.
 pub(crate) fn decide(situation: &StartInputs<'_>) -> Result<Action, ConnectorError> {
     match (situation.stored, situation.slot) {
         (None, None) => Ok(Action::Begin),
@@ -113,8 +118,11 @@ pub(crate) fn decide(situation: &StartInputs<'_>) -> Result<Action, ConnectorErr
     }
 }
 
-/// Decides as [`decide`] does, but replaces a slot that cannot be resumed (`snapshot.mode` is
-/// `when_needed` or `always`). A slot on another server, or one that is in use, is never dropped.
+/// Decides how the task starts under `snapshot.mode=when_needed` or `always`. These modes replace
+/// the replication slot if the task cannot resume from it.
+///
+/// A slot is replaced only if it is not in use, and the stored offset names this slot and this
+/// server. All other cases are decided by [`decide`].
 ///
 /// # Errors
 /// When a new slot would not resolve the problem.
@@ -139,8 +147,10 @@ pub(crate) fn decide_or_replace(situation: &StartInputs<'_>) -> Result<Action, C
     Ok(action)
 }
 
-/// Chooses how to start when the stored offset only records the intent to create a slot. The slot
-/// may or may not have been created, but nothing was read from it.
+/// Decides how the task starts if the previous run stopped while creating the replication slot.
+///
+/// The stored offset then has the state `intent`. The slot may or may not exist, but nothing was
+/// read from it.
 fn intent(
     situation: &StartInputs<'_>,
     stored: &StoredOffset,
@@ -218,7 +228,8 @@ fn in_use(name: &str, pid: i32) -> ConnectorError {
     )
 }
 
-/// Checks that this connector could have created the slot. No other slot is ever read or dropped.
+/// Checks that the slot is a `pgoutput` slot of the connector's database. Other slots are never
+/// read or dropped.
 fn compatible(name: &str, slot: &Slot, server: &Server) -> Result<(), ConnectorError> {
     if slot.plugin.as_deref() != Some("pgoutput") {
         let plugin = slot.plugin.as_deref().unwrap_or("none (physical slot)");

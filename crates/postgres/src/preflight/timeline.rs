@@ -25,18 +25,20 @@ fn switch(line: &str) -> Option<TimelineSwitch> {
     })
 }
 
-/// The relation of a position on a timeline to a server's history.
+/// The result of checking whether a stored WAL position is part of a server's timeline history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TimelineAncestry {
     /// The position is part of the history.
     Same,
-    /// The server left that timeline before the position.
+    /// The server switched away from the position's timeline at this LSN, before reaching the
+    /// position.
     ForkedAt(Lsn),
-    /// The server was never on that timeline.
+    /// The position's timeline is not in the server's history.
     Stranger,
 }
 
-/// Compares a position on `timeline` with a server on `current` that has this history.
+/// Checks whether a WAL position on `timeline` is part of the history of a server whose timeline is
+/// `current`.
 pub(crate) fn descent(
     timeline: u32,
     position: Lsn,

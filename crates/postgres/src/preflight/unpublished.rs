@@ -1,4 +1,6 @@
-//! Explains why tables that the configuration captures are not published (rule U5).
+//! Explains why tables that the configuration captures are not in the publication.
+//!
+//! See rule U5 in `docs/reference/invariants.md`.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,7 +17,8 @@ use crate::settings::{Autocreate, Settings};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Obstacle {
     Unlogged,
-    /// The publication sends its changes under the name of a table that is not captured.
+    /// The table is a partition whose changes are published under the name of its partitioned
+    /// table, and that table is not captured.
     Renamed,
     /// The connector does not alter the publication, because of its settings or because the server
     /// is a standby.
@@ -50,8 +53,10 @@ fn obstacle(settings: &Settings, inventory: &Inventory, table: &Table) -> Option
 }
 
 /// Returns the OIDs of the captured tables that the connector cannot publish, and of the
-/// partitioned tables above them. Unlogged tables are left out, because they are published once
-/// they are logged.
+/// partitioned tables above them.
+///
+/// Unlogged tables are not included, because the connector publishes them once they are set to
+/// `LOGGED`.
 pub(crate) fn blocked(settings: &Settings, inventory: &Inventory) -> HashSet<u32> {
     let is_blocked = |table: &&Table| {
         obstacle(settings, inventory, table).is_some_and(|it| it != Obstacle::Unlogged)
@@ -67,7 +72,8 @@ pub(super) fn unmatched<'a>(settings: &'a Settings, inventory: &Inventory) -> Ve
     settings.filter.unmatched(&names)
 }
 
-/// Returns one warning for each obstacle, and one for list items that match no table.
+/// Returns warnings about captured tables that are not published, grouped by cause. Also warns
+/// about include and exclude list entries that match no table.
 pub(super) fn warnings(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
     let mut groups: BTreeMap<Obstacle, Vec<&Table>> = BTreeMap::new();
     for table in inventory.below_captured() {

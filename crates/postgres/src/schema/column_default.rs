@@ -6,10 +6,11 @@ use highwater_cdc::schema::LogicalType as T;
 
 use super::column_type::ColumnFacts;
 
-/// Returns the text of a column's default, if Debezium puts one into the schema.
+/// Returns the default value that Debezium would put in the column's record schema, as text.
 ///
-/// For a literal, Debezium uses its text. For a function call it uses a fixed value of the column's
-/// type, so a `serial` column has the default 0. Other expressions give no default.
+/// For a literal, Debezium uses the literal's text. For a function call it uses a fixed value of
+/// the column's type, so a `serial` column has the default 0. For any other expression, this
+/// returns `None`.
 pub(super) fn default_text(facts: &ColumnFacts) -> Option<String> {
     let expression = facts.default.as_deref()?;
     let kind = facts.logical_type();
@@ -60,8 +61,8 @@ fn literal(expression: &str) -> Cow<'_, str> {
     text.into()
 }
 
-/// Formats a decimal with the column's scale. Returns `None` if it is not a plain decimal, or has
-/// more significant fraction digits.
+/// Formats a decimal with exactly `scale` fraction digits. Returns `None` if `text` is not a plain
+/// decimal, or if it would have to be rounded.
 fn scaled(text: &str, scale: usize) -> Option<String> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = whole.strip_prefix('-').unwrap_or(whole);

@@ -1,4 +1,5 @@
-//! Maps PostgreSQL types to the change model's logical types. OIDs are those of `pg_type.dat`.
+//! Maps PostgreSQL types to the logical types of the `highwater_cdc` crate. The type OIDs come from
+//! `pg_type.dat` in PostgreSQL's source.
 
 use highwater_cdc::schema::LogicalType;
 use highwater_connector::Column;
@@ -8,17 +9,18 @@ use crate::settings::TypeModes;
 /// A column as the catalog describes it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ColumnFacts {
-    /// The column's declared type, as table descriptions name it.
+    /// The column's declared type OID and modifier, in the string form that stored table schemas
+    /// use.
     pub(crate) type_id: String,
-    /// The OID of its type, or of the base type of its domain.
+    /// The OID of the column's type, with any domain resolved to its base type.
     pub(crate) oid: u32,
     /// The name of the type `oid`.
     pub(crate) type_name: String,
     /// The modifier of the type `oid`.
     pub(crate) modifier: i32,
-    /// Whether it may be NULL.
+    /// Whether the column is nullable.
     pub(crate) optional: bool,
-    /// The expression of its default.
+    /// The SQL expression of the column's default value.
     pub(crate) default: Option<String>,
     /// The fraction digits of `money` in the database's locale.
     pub(crate) money_scale: i32,
@@ -36,7 +38,7 @@ const TEXT_TYPES: [u32; 13] =
     [25, 1043, 1042, 869, 650, 829, 774, 3904, 3906, 3908, 3910, 3912, 3926];
 
 impl ColumnFacts {
-    /// Returns the column's type under Debezium's value modes.
+    /// Returns the column's logical type for encoding values in Debezium's formats.
     pub(crate) fn logical_type(&self) -> LogicalType {
         use LogicalType as T;
         let modifier = self.modifier;
@@ -75,7 +77,8 @@ impl ColumnFacts {
         }
     }
 
-    /// Returns the column's type under `debezium.defaults`, or `None` if Debezium does not know it.
+    /// Returns the column's logical type when `debezium.defaults=true`, or `None` if Debezium has
+    /// no format for the PostgreSQL type.
     pub(crate) fn extended_type(&self, modes: TypeModes) -> Option<LogicalType> {
         use LogicalType as T;
         if let Some(element) = &self.element {
@@ -108,8 +111,10 @@ impl ColumnFacts {
         usize::try_from(self.modifier - 4).ok().filter(|_| matches!(self.oid, 1042 | 1043))
     }
 
-    /// Builds the facts from a stored description, for a column that the catalog no longer has with
-    /// that type. `current` is the catalog's column of the same name.
+    /// Reconstructs a column's type details from the table's stored schema. Used when the column
+    /// has since been dropped or has changed type.
+    ///
+    /// `current` is the column of the same name in the current catalog, if any.
     pub(crate) fn described(column: &Column, current: Option<&Self>) -> Self {
         let (oid, modifier) = column.type_id.split_once(':').unwrap_or_default();
         Self {
@@ -125,7 +130,9 @@ impl ColumnFacts {
     }
 }
 
-/// Returns a column's type when values stay the source's text (rule R1).
+/// Returns the logical type of a column whose values are delivered as PostgreSQL's own text.
+///
+/// See rule R1 in `docs/reference/invariants.md`.
 pub(crate) fn source_text_type(column: &Column) -> LogicalType {
     use LogicalType as T;
     match (&*column.json_type, ColumnFacts::described(column, None).logical_type()) {
@@ -136,7 +143,7 @@ pub(crate) fn source_text_type(column: &Column) -> LogicalType {
     }
 }
 
-/// Returns the JSON primitive of a built-in type's text, as table descriptions name it.
+/// Returns the name of the JSON type that represents values of the built-in type `oid`.
 pub(crate) const fn json_type(oid: u32) -> &'static str {
     match oid {
         16 => "boolean",
@@ -146,7 +153,8 @@ pub(crate) const fn json_type(oid: u32) -> &'static str {
     }
 }
 
-/// Returns the JSON primitive of a domain, given the name of its base type.
+/// Returns the name of the JSON type that represents values of a domain, given the schema and name
+/// of the domain's base type.
 pub(crate) fn domain_json_type(schema: &str, name: &str) -> &'static str {
     match (schema, name) {
         ("" | "pg_catalog", "bool") => "boolean",
@@ -155,13 +163,14 @@ pub(crate) fn domain_json_type(schema: &str, name: &str) -> &'static str {
     }
 }
 
-/// Returns the text by which table descriptions compare types.
+/// Returns a string that identifies a type and its modifier. Stored schemas compare these strings
+/// to detect type changes.
 pub(crate) fn type_id(oid: u32, modifier: i32) -> String {
     format!("{oid}:{modifier}")
 }
 
-/// Returns true if a change between two types keeps the text of all values, as it does between
-/// `text` and `varchar`.
+/// Returns true if changing a column's type from OID `from` to OID `to` leaves the text of every
+/// value unchanged, as from `varchar` to `text`.
 pub(crate) const fn has_same_text(from: u32, to: u32) -> bool {
     from == to || matches!((from, to), (25 | 1043, 25 | 1043))
 }

@@ -1,10 +1,11 @@
-//! Reports a column's declared type as PostgreSQL's JDBC driver, and so Debezium, does.
+//! Computes a column's type name, length and scale the way PostgreSQL's JDBC driver does, so that
+//! they match the values that Debezium reports.
 
 use highwater_cdc::schema::{DeclaredType, LogicalType};
 
 use super::column_type::ColumnFacts;
 
-/// The length that the driver reports for a type without one.
+/// The length that PostgreSQL's JDBC driver reports for a type that has no length limit.
 const UNLIMITED: i64 = 2_147_483_647;
 
 impl ColumnFacts {

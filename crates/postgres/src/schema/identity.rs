@@ -1,8 +1,13 @@
-//! The ids of tables and columns (rule R9).
+//! Builds the ids that identify tables and columns across renames.
 //!
-//! A table's id is its OID within one database. A column's id is its number in the root of its
-//! partition tree, so all partitions agree on it. A column of a Relation message whose number is not
-//! proved gets a new id, until the next catalog check.
+//! A table id consists of a prefix for the database and the table's OID. A column id contains the
+//! column's number (`attnum`). For a partition, that is the number in the topmost partitioned
+//! table, so a column has the same id in all partitions.
+//!
+//! A Relation message has no column numbers. If a column's number cannot be determined, the column
+//! gets a temporary id until the next catalog check.
+//!
+//! See rule R9 in `docs/reference/invariants.md`.
 
 use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::{At, new_id};
@@ -11,11 +16,12 @@ use highwater_connector::{Parent, TableDescription};
 use super::partition::Place;
 use crate::name::TableName;
 
-/// The suffix added to a column's id if a streamed change still contains the column after it was
-/// reported as dropped.
+/// The suffix added to the id of a column that was reported as dropped, but then appears in a
+/// streamed change. The id of a dropped column must not be reused.
 pub(crate) const RETURNED: char = '~';
 
-/// The prefix of table ids. It tells apart equal OIDs of different servers and databases.
+/// A prefix for table ids, derived from the server and the database. It keeps the ids distinct when
+/// tables in different databases have the same OID.
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct IdPrefix(String);
 
@@ -37,7 +43,7 @@ impl IdPrefix {
         id?.strip_prefix(&self.0)?.strip_prefix('.')?.parse().ok()
     }
 
-    /// Returns a partition's parents as its description lists them.
+    /// Converts a partition's ancestors and bounds to the list of parents in its stored schema.
     pub(crate) fn parents(&self, ancestors: &[TableName], places: &[Place]) -> Vec<Parent> {
         let parent = |(name, place): (&TableName, &Place)| Parent {
             table: name.to_string(),
@@ -48,7 +54,8 @@ impl IdPrefix {
     }
 }
 
-/// Returns the id of the column that has this number in the table `root`.
+/// Returns the id of the column with this `attnum` in the table with the OID `root`. For a
+/// partition, `root` is the topmost partitioned table.
 pub(crate) fn column_id(root: u32, number: i16) -> String {
     format!("{root}.{number}")
 }
@@ -58,18 +65,20 @@ pub(crate) fn unproven_id(root: u32, name: &str, at: At<'_>) -> String {
     format!("{root}.?{}", new_id(&[at.0, &at.1.to_string(), name]))
 }
 
-/// Returns the number in a column id, if it has one and belongs to the table `root`.
+/// Extracts the column number (`attnum`) from a column id. Returns `None` for a temporary id, or
+/// for an id of a table other than `root`.
 pub(crate) fn number_in(root: u32, id: &str) -> Option<i16> {
     let (table, number) = id.trim_end_matches(RETURNED).split_once('.')?;
     number.parse().ok().filter(|_| table.parse() == Ok(root))
 }
 
-/// Returns the OID of the root table, as recorded in the column ids of a description.
+/// Returns the table OID that is embedded in the column ids of a stored schema. For a partition,
+/// this is the OID of the topmost partitioned table.
 pub(crate) fn root_of(description: &TableDescription) -> Option<u32> {
     description.columns.first()?.id.as_ref()?.split_once('.')?.0.parse().ok()
 }
 
-/// Returns the ids of all columns that a description knows, hidden or not.
+/// Returns the ids of all columns in a stored schema, including excluded and masked columns.
 pub(crate) fn ids(description: &TableDescription) -> impl Iterator<Item = &String> {
     let hidden = description.identity.hidden.iter().map(|column| &column.id);
     description.columns.iter().map(|column| &column.id).chain(hidden).flatten()
@@ -79,9 +88,10 @@ fn is_hidden(description: &TableDescription, id: &str) -> bool {
     description.identity.hidden.iter().any(|column| column.id.as_deref() == Some(id))
 }
 
-/// Returns the column ids that a new description reports as dropped: those of the `dropped` column
-/// numbers, and the temporary ids in the `previous` description. Ids still used in `columns`, the
-/// new description's columns, are left out.
+/// Returns the column ids that a new schema version must list as dropped.
+///
+/// The result has an id for each column number in `dropped`, and the temporary column ids of the
+/// `previous` version. Any id that `columns` still uses is left out.
 pub(crate) fn dropped_ids(
     root: u32,
     dropped: &[i16],

@@ -1,4 +1,5 @@
-//! The order in which a snapshot reads a table's rows, and SQL conditions on it.
+//! The key by which a snapshot sorts a table's rows, and the SQL conditions that select ranges of
+//! that key.
 
 use highwater_database::standard_literal;
 use std::cmp::Ordering;
@@ -15,7 +16,7 @@ pub(crate) type Key = BTreeMap<String, String>;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyColumn {
     pub(crate) name: String,
-    /// The type under its domains, as SQL.
+    /// The SQL name of the column's type, with any domain resolved to its base type.
     pub(crate) base_type: String,
     /// The collation, as SQL.
     pub(crate) collation: Option<String>,
@@ -44,7 +45,8 @@ impl KeyOrder {
         })
     }
 
-    /// Returns the condition for the rows after one key and up to another. `None` is unbounded.
+    /// Returns the SQL condition for keys greater than `after` and at most `through`. A bound that
+    /// is `None` is omitted.
     pub(crate) fn range(&self, after: Option<&Key>, through: Option<&Key>) -> String {
         let bound = |operator, key: Option<&Key>| match key {
             Some(key) => format!("{} {operator} {}", self.columns(), self.values(key)),
@@ -60,7 +62,8 @@ impl KeyOrder {
         format!("(false{})", tests.collect::<String>())
     }
 
-    /// Compares two keys. Returns `None` if only the server knows the order of their types.
+    /// Compares two keys without querying the server. Returns `None` if the connector does not know
+    /// how a key column's type sorts.
     pub(crate) fn compare(&self, first: &Key, second: &Key) -> Option<Ordering> {
         for column in &self.0 {
             let (first, second) = (first.get(&column.name)?, second.get(&column.name)?);
@@ -79,8 +82,8 @@ impl KeyOrder {
         Some(Ordering::Equal)
     }
 
-    /// Returns the key's columns as an SQL row value. They are cast because a domain over an enum
-    /// has no comparison operators of its own.
+    /// Returns the key's columns as an SQL row value. Each column is cast to its base type, because
+    /// a domain over an enum has no comparison operators.
     fn columns(&self) -> String {
         self.row(|column| format!("{}::{}", quoted(&column.name), column.base_type))
     }

@@ -1,6 +1,8 @@
-//! Finds the enum labels in a value, so that a later check can tell whether they were renamed.
+//! Extracts the enum labels from a column value, so that a later catalog check can detect that a
+//! delivered label was renamed.
 
-/// A column whose type is an enum, an array of one, or a domain over either.
+/// The type of a column that holds enum labels: an enum, an array of enums, or a domain over one of
+/// these.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct EnumType {
     /// The OID of the enum itself.

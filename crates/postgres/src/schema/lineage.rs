@@ -1,4 +1,7 @@
-//! The parents and former parents whose exclusions and masks apply to a table (rule R10).
+//! Types that record a table's current and former parents, because a parent's exclusions and column
+//! masks also apply to its children.
+//!
+//! See rule R10 in `docs/reference/invariants.md`.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -6,38 +9,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::name::TableName;
 
-/// The parent and related tables whose exclusions and column rules apply to a table.
+/// The other tables whose exclusions and column masks also apply to a given table, such as its
+/// parents.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Lineage {
     /// The OIDs of the table and of its `ancestors`, as far as they are known.
     pub(crate) oids: Vec<u32>,
-    /// The partitioned tables above it, nearest first. All their rules apply.
+    /// The partitioned tables that contain this table, nearest first. Every column setting that
+    /// names one of them also applies to this table.
     pub(crate) ancestors: Vec<TableName>,
-    /// The tables that it inherits from, by OID. Only their exclusions and masks apply.
+    /// The tables from which this table inherits, by OID. Their exclusions and column masks apply
+    /// to this table, but their other settings do not.
     pub(crate) inherited: BTreeMap<u32, TableName>,
-    /// Further tables whose column exclusions and masks apply: its former parents, and its
-    /// partitions if they are published under its name.
+    /// Other tables whose column exclusions and masks apply to this table: its former parents, and
+    /// any partitions published under its name.
     pub(crate) related: BTreeSet<TableName>,
 }
 
-/// A parent table that an exclusion or a mask names, with the tables that are or were below it.
+/// The current and former children of a parent table that is excluded, or that has excluded or
+/// masked columns.
 ///
-/// The catalog forgets the parent of a detached or dropped partition, whose rows must stay hidden.
+/// The connector remembers the children because the catalog does not record the former parent of a
+/// detached or dropped partition. The parent's exclusions and masks must still apply to that
+/// partition's changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Family {
     pub(crate) columns: Vec<String>,
-    /// Whether the publication has covered the parent, and so its new partitions.
+    /// Whether the parent table has ever been in the publication. If so, PostgreSQL may also have
+    /// published partitions that the connector never saw in the catalog.
     pub(crate) is_published: bool,
-    /// The OIDs of its current and former children. An excluded table is also its own member, so that
-    /// it stays excluded under another name.
+    /// The OIDs of the parent's current and former child tables. If the parent is excluded by name,
+    /// its own OID is included too, so that it stays excluded after a rename.
     pub(crate) members: BTreeSet<u32>,
 }
 
 impl Family {
-    /// Returns true if a table with these columns may have been a child of this parent. The match
-    /// is approximate, because an inheriting table has further columns and the parent's columns may
-    /// have changed since.
+    /// Returns true if a table with these column names may have been a child of this parent table.
+    ///
+    /// An exact match is not required. An inheriting table can have extra columns, and the parent's
+    /// columns may have changed.
     pub(crate) fn fits(&self, columns: &HashSet<&String>) -> bool {
         let shared = self.columns.iter().filter(|name| columns.contains(name)).count();
         shared > 0 && shared == self.columns.len()
@@ -45,13 +56,13 @@ impl Family {
     }
 }
 
-/// The parent tables that an exclusion or a mask names, each with its current and former children,
-/// keyed by the parent's name.
+/// The current and former children of each parent table that is excluded or has excluded or masked
+/// columns, keyed by the parent's name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Families(pub(crate) BTreeMap<TableName, Family>);
 
 impl Families {
-    /// Returns the parents that a table has or had.
+    /// Returns the names of the remembered current and former parents of the table `oid`.
     pub(crate) fn parents_of(&self, oid: u32) -> impl Iterator<Item = &TableName> {
         self.0.iter().filter(move |(_, family)| family.members.contains(&oid)).map(|(name, _)| name)
     }

@@ -1,4 +1,5 @@
-//! Column types, defaults and keys in the change model's terms, and the ids of tables and columns. No I/O.
+//! Converts PostgreSQL's column types, defaults and keys to the schema types of `highwater_cdc`,
+//! and builds the ids of tables and columns. No I/O.
 
 mod column_default;
 pub(crate) mod column_type;

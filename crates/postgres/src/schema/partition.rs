@@ -1,15 +1,18 @@
-//! The place of a partition within its parents, and the parser of partition bounds.
+//! Parses partition bounds, and links partitions to their parent tables.
 
 use highwater_connector::{Bounds, Limit};
 use serde::{Deserialize, Serialize};
 
-/// The place of a partition within one partitioned table.
+/// A partition's parent table, and its bounds within that parent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Place {
     /// The OID of the partitioned table.
     pub(crate) parent: u32,
-    /// `None` if the partition key is an expression, is hidden, or has no portable order.
+    /// The partition's bounds, if they can be delivered to consumers.
+    ///
+    /// `None` if the partition key is an expression, includes an excluded or masked column, or
+    /// could sort differently in a target database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) bounds: Option<Bounds>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -17,13 +20,16 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// Parses the server's `FOR VALUES` clause. `key` is empty if the partition key is an expression,
-    /// or if another database could compare its values differently.
+    /// Parses a partition's `FOR VALUES` clause. `key` has the names of the parent's partition key
+    /// columns.
+    ///
+    /// The caller passes an empty `key` if the partition key is an expression, or if a target
+    /// database could compare its values differently.
     pub(crate) fn new(parent: u32, clause: &str, key: Vec<String>) -> Self {
         Self { parent, bounds: bounds(clause, key), is_default: clause == "DEFAULT" }
     }
 
-    /// Returns true if consumers can select the partition's rows by their values.
+    /// Returns true if consumers can identify the partition's rows from its bounds.
     pub(crate) const fn is_selectable(&self) -> bool {
         matches!(self.bounds, Some(Bounds::Range { .. } | Bounds::List { .. }))
     }
@@ -36,7 +42,7 @@ enum Item {
 }
 
 impl Item {
-    /// Returns the constant as the text that rows have.
+    /// Returns the partition bound in the text format that row values use.
     fn text(self) -> String {
         match self {
             Self::Bare(word) if word == "true" => "t".to_owned(),

@@ -10,35 +10,47 @@ use super::labels::EnumType;
 use super::table_schema::TableFacts;
 use crate::pgoutput::{Relation, RelationColumn, ReplicaIdentity};
 
-/// The catalog's facts about a table of the stream. They may be newer than the change.
+/// The catalog's current details about a table that appears in the replication stream. They may be
+/// newer than the streamed change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RelationFacts {
     pub(crate) exists: bool,
     pub(crate) is_partitioned: bool,
-    /// The OID of the table that this one rebuilds, if this one is named like the work table of an
-    /// online rebuild tool and that table exists.
+    /// The OID of the original table, if this table is a temporary copy that an online table
+    /// rebuild tool created.
+    ///
+    /// The copy is recognized by its name, and the original table must still exist.
     pub(crate) rebuilt_table: Option<u32>,
-    /// Whether the transaction of the change ran DDL on the table that the catalog does not show yet.
+    /// Whether the streamed transaction ran DDL on this table that is not yet visible in the
+    /// catalog.
     pub(crate) is_being_altered: bool,
     /// The transaction that created the table.
     pub(crate) created_by: u32,
     /// The transaction that attached the table, if it is a partition.
     pub(crate) attached_by: Option<u32>,
-    /// The enums in its columns' types, by the OID of the column's type.
+    /// The underlying enum of each column type that holds enum labels, keyed by the OID of the
+    /// column type.
     pub(crate) enums: HashMap<u32, EnumType>,
-    /// The oldest of the transactions that last changed each column. Set only if every column has
-    /// changed since the table was created, as happens when a partition is detached.
+    /// The oldest transaction id among the catalog rows of the table's columns. `None` if any
+    /// column is unaltered since the table was created.
+    ///
+    /// Detaching a partition alters every column, so a value here suggests that the table may have
+    /// been a partition.
     pub(crate) all_columns_changed_by: Option<u32>,
-    /// The columns of its record key.
+    /// The names of the columns that form the key of the table's records.
     pub(crate) key: Vec<String>,
     /// The transaction that last changed the key's index.
     pub(crate) key_version: Option<u32>,
     pub(crate) table: TableFacts,
-    /// The names of its columns' types, by OID and modifier.
+    /// The SQL names of the table's column types, keyed by type OID and type modifier.
     pub(crate) type_names: HashMap<(u32, i32), String>,
 }
 
-/// Returns true if the message's flags name the key. FULL flags every column and NOTHING flags none.
+/// Returns true if the columns that a Relation message flags as key columns are the table's real
+/// key.
+///
+/// `REPLICA IDENTITY FULL` flags every column and `NOTHING` flags none, so the result is false for
+/// both.
 pub(crate) const fn flags_key(relation: &Relation) -> bool {
     matches!(relation.identity, ReplicaIdentity::Default | ReplicaIdentity::Index)
 }
@@ -55,7 +67,8 @@ pub(crate) fn lacks_generated_key(relation: &Relation, facts: &RelationFacts) ->
     is_current && facts.key.iter().any(is_left_out)
 }
 
-/// Returns the columns of a Relation message. `key` applies if the message does not flag one.
+/// Returns the columns of a Relation message. `key` names the key columns to use if the message's
+/// own flags do not identify a key.
 pub(crate) fn observed(
     relation: &Relation,
     facts: &RelationFacts,

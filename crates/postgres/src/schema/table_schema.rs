@@ -1,4 +1,5 @@
-//! Builds the change model's schema of a table from its description and the catalog.
+//! Builds the schema that `highwater_cdc` needs to encode a table's rows, from the table's stored
+//! schema version and from catalog data.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -23,13 +24,16 @@ use crate::settings::{Settings, TypeModes};
 pub(crate) struct TableFacts {
     /// The table's columns by name.
     pub(crate) columns: HashMap<String, ColumnFacts>,
-    /// The columns of the primary key in its order, or of the first unique index by name.
+    /// The names of the primary key columns, in index order. Without a primary key, the columns of
+    /// the unique index whose name sorts first.
     pub(crate) key: Vec<String>,
-    /// Whether a column of the key is not published. Part of a key does not identify a row.
+    /// Whether a key column is missing from the publication. If so, records have no key, because
+    /// the remaining key columns do not identify a row.
     pub(crate) lacks_key: bool,
     /// All columns that the table ever had, in the order of their numbers.
     pub(crate) attributes: Vec<CatalogColumn>,
-    /// The numbers of the dropped columns of its root.
+    /// The numbers (`attnum`) of the table's dropped columns. For a partition, these are the
+    /// dropped columns of the topmost partitioned table.
     pub(crate) dropped: Vec<i16>,
     /// The table's parent and partition bounds at each level of its partition tree, nearest first.
     pub(crate) places: Vec<Place>,
@@ -40,7 +44,8 @@ pub(crate) struct TableFacts {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CatalogColumn {
     pub(crate) number: i16,
-    /// The number of the same column in the root of the table's partition tree, if it is known.
+    /// The number (`attnum`) of this column in the topmost partitioned table above its table, if
+    /// known. A partition can number its columns differently.
     pub(crate) root_number: Option<i16>,
     pub(crate) name: String,
     pub(crate) is_dropped: bool,
@@ -65,8 +70,11 @@ impl TableFacts {
         generated.map(|column| column.name.as_str())
     }
 
-    /// Pairs the table's columns with those of its root. A dropped column has lost its name, so it
-    /// is paired only if both tables number all their columns alike.
+    /// Sets each column's `root_number` to the number of the same column in `root`, the columns of
+    /// the topmost partitioned table.
+    ///
+    /// A dropped column has no name to match by. It gets a number only if both tables number all
+    /// their columns identically.
     pub(crate) fn number_in_root(&mut self, root: &[CatalogColumn]) {
         let is_alike = self.attributes.iter().map(|it| &it.name).eq(root.iter().map(|it| &it.name));
         for column in &mut self.attributes {
@@ -78,18 +86,22 @@ impl TableFacts {
     }
 }
 
-/// One version of a captured table.
+/// One schema version of a captured table, prepared for encoding its rows.
 #[derive(Debug)]
 pub(crate) struct Table {
     pub(crate) name: TableName,
     pub(crate) schema: TableSchema,
-    /// The indexes of the columns that identify a row. `message.key.columns` changes only the record key.
+    /// The indexes of the columns that identify a row in the database. Unlike the record key, they
+    /// are not affected by `message.key.columns`.
     pub(crate) row_key: Vec<usize>,
-    /// For each column, whether it is in the replica identity and so has a value in a key tuple.
+    /// For each column, whether it is part of the replica identity. The server sends old values for
+    /// these columns.
     identity: Vec<bool>,
-    /// Whether the server may label an old row as complete although it has only the key columns.
-    /// That happens for a partition whose replica identity has fewer columns than that of the root
-    /// under which it is published.
+    /// Whether the old row of a change may have only key values, although the server marks it as a
+    /// full row.
+    ///
+    /// This happens when a partition is published under the name of its partitioned table, and the
+    /// partition's replica identity has fewer columns than that table's.
     pub(crate) has_narrow_partition: bool,
     /// The indexes and scales of `money` columns whose text is in the database's own locale.
     pub(crate) local_money: Vec<(usize, i32)>,
@@ -97,7 +109,8 @@ pub(crate) struct Table {
     pub(crate) enums: Vec<(usize, EnumType)>,
     /// The indexes of the columns that the catalog currently declares `NOT NULL`.
     required: Vec<usize>,
-    /// The schema without required columns, for rows from before a `SET NOT NULL`.
+    /// A variant of the schema in which every column is nullable. Used for rows that were written
+    /// before a `SET NOT NULL`.
     relaxed: OnceLock<TableSchema>,
 }
 
@@ -106,18 +119,20 @@ pub(crate) struct Table {
 pub(crate) struct Definition<'a> {
     pub(crate) name: &'a TableName,
     pub(crate) description: &'a TableDescription,
-    /// The stream's message about the table. Snapshots have none.
+    /// The table's Relation message from the replication stream. `None` when the table is read by a
+    /// snapshot.
     pub(crate) relation: Option<&'a Relation>,
     pub(crate) facts: &'a TableFacts,
-    /// The column rules for this version of the table.
+    /// The column exclusions, masks and key settings that apply to this version of the table.
     pub(crate) rules: &'a ColumnRules,
 }
 
 impl Table {
-    /// Builds a table.
+    /// Builds the schema and key layout for encoding a table's rows.
     ///
     /// # Errors
-    /// When a key column is hidden, or its type has no Debezium form.
+    /// When a key column is excluded or masked, or when Debezium's format for a key column's type
+    /// is unknown.
     pub(crate) fn new(
         definition: Definition<'_>,
         settings: &Settings,
@@ -184,7 +199,8 @@ impl Table {
         })
     }
 
-    /// Returns the columns of a relation that have one of these `enums` and show their values.
+    /// Returns the index and enum type of each enum column of a table that is neither excluded nor
+    /// masked.
     pub(crate) fn enum_columns(
         &self,
         relation: &Relation,
@@ -195,8 +211,10 @@ impl Table {
         shown.filter_map(|(index, (sent, _))| Some((index, *enums.get(&sent.type_oid)?))).collect()
     }
 
-    /// Returns the schema for a change: the table's own, or one without required columns if
-    /// `is_null` reports a NULL in a required column.
+    /// Returns the schema for encoding one change.
+    ///
+    /// Normally this is the table's own schema. If `is_null` reports a NULL in a `NOT NULL` column,
+    /// it is a variant in which all columns are nullable.
     #[inline]
     pub(crate) fn schema_for(&self, is_null: impl Fn(usize) -> bool) -> &TableSchema {
         match self.required.iter().any(|index| is_null(*index)) {
@@ -205,21 +223,24 @@ impl Table {
         }
     }
 
-    /// Returns true if a key tuple has a value for this column.
+    /// Returns true if the column at `index` is part of the replica identity, so that the server
+    /// sends its old value.
     pub(crate) fn is_identity(&self, index: usize) -> bool {
         self.identity.get(index) == Some(&true)
     }
 }
 
-/// Returns the names of the inherited and related tables in `lineage` that have an exclusion or a
-/// mask for one of `columns`.
+/// Returns the names of the tables in `lineage.inherited` and `lineage.related` for which the
+/// configuration excludes or masks one of `columns`.
 pub(crate) fn restricting(rules: &ColumnRules, lineage: &Lineage, columns: &[&str]) -> Vec<String> {
     let names = lineage.inherited.values().chain(&lineage.related).map(TableName::plain);
     names.filter(|name| rules.restricts(name, columns.iter().copied())).collect()
 }
 
 /// Returns the indexes of the key columns that `message.key.columns` sets for the first matching
-/// name in `names`. Returns `None` if there is no match, or if the key has an unpublished generated
+/// table name in `names`.
+///
+/// Returns `None` if no name matches. Also returns `None` if the key has an unpublished generated
 /// column, which is reported separately.
 fn chosen_key(
     rules: &ColumnRules,
@@ -269,8 +290,10 @@ fn typed(
     typed
 }
 
-/// Returns the key's columns in the catalog's order. Returns `None` if the catalog's key differs
-/// from the one in the stream, whose flags must then be used.
+/// Returns the key columns in the order of the key's index in the catalog.
+///
+/// Returns `None` if the Relation message has different key columns. The caller then uses the key
+/// from the message.
 fn catalog_key(
     columns: &[Column],
     key: &[String],

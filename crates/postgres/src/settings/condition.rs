@@ -1,11 +1,14 @@
-//! Checks an SQL condition that a user wrote, before it is put between parentheses.
+//! Validates a user-supplied SQL condition before it is inserted, in parentheses, into a snapshot
+//! query.
 
 use highwater_cdc::snapshot::check_condition;
 
 use crate::name::quoted;
 
-/// Checks that an SQL condition cannot escape its parentheses. Runs the standard checks, and also
-/// rejects PostgreSQL's own quoting (`E'...'` and dollar quotes).
+/// Checks that an SQL condition cannot close the parentheses that will surround it in a query.
+///
+/// Runs the checks that all database connectors share. Also rejects PostgreSQL's escape strings
+/// (`E'...'`) and dollar quotes.
 pub(crate) fn check_quoting(condition: &str) -> Result<(), &'static str> {
     check_condition(condition)?;
     let (mut quote, mut before) = (None, ' ');

@@ -1,4 +1,5 @@
-//! The keys of Debezium's PostgreSQL connector that its other connectors do not have.
+//! The configuration keys that only Debezium's PostgreSQL connector has, as opposed to those that
+//! all Debezium connectors share.
 
 use highwater_cdc::debezium::driver;
 use highwater_cdc::debezium::keys::{self as common, Ignored, Restricted};
@@ -9,7 +10,7 @@ use highwater_connector::{
 
 use super::{DIALECT, is_per_table};
 
-/// PostgreSQL's further defaults under `debezium.defaults=true`.
+/// The PostgreSQL-specific default values that `debezium.defaults=true` enables.
 pub(crate) const DEFAULTS: &[(&str, &str)] =
     &[("topic.routing", "table"), ("publication.autocreate.mode", "all_tables_if_safe")];
 
@@ -100,33 +101,40 @@ const IGNORED: &[Ignored] = &[
     (&["schema.refresh.mode"], "Ignored: the stream describes each change of a table's columns."),
 ];
 
-/// The restricted and the ignored keys that only PostgreSQL has, for the manual.
+/// The PostgreSQL-specific Debezium settings that Highwater supports only partly or ignores. Used
+/// to generate the manual.
 pub const UNIMPLEMENTED_KEYS: (&[Restricted], &[Ignored]) = (RESTRICTED, IGNORED);
 
-/// Returns Debezium's implemented keys for types and messages.
+/// Returns the definitions of the supported Debezium keys for data type formats and logical
+/// decoding messages.
 pub(super) fn implemented() -> Vec<ConfigKey> {
     use Importance::Low;
     use KeyType::{Choice, List};
     keys! {
-        /// With debezium.defaults: hstore values are JSON text (json, or empty) or maps.
+        /// Format of hstore values when debezium.defaults is true. json or empty: JSON text. map: a
+        /// map.
         "hstore.handling.mode": Choice(&["", "json", "map"]), Some(""), Low;
-        /// With debezium.defaults: whether a column of a type without a Debezium format is delivered as the
-        /// bytes of its text. If false or empty, it is left out with a warning.
+        /// Whether to deliver columns of a type that Debezium has no format for, when
+        /// debezium.defaults is true. true: the value's text is delivered as bytes. false or empty:
+        /// the column is left out, with a warning.
         "include.unknown.datatypes": Choice(&["", "true", "false"]), Some(""), Low;
-        /// With debezium.defaults: arrays are lists (list, or empty) or PostgreSQL's text. A list cannot hold
-        /// several dimensions or another lower bound than 1, so such a value stops the task.
+        /// Format of arrays when debezium.defaults is true. list or empty: a list. text:
+        /// PostgreSQL's text form. With list, an array that has several dimensions or a lower bound
+        /// other than 1 stops the task.
         "array.handling.mode": Choice(&["", "list", "text"]), Some(""), Low;
-        /// Prefixes of the logical decoding messages that go to the topic PREFIX.message, as regular
-        /// expressions. Requires a topic per table and PostgreSQL 14. Without either list, all messages are
-        /// delivered under debezium.defaults, and none otherwise.
+        /// Regular expressions that select logical decoding messages by their prefix. Selected
+        /// messages go to the topic PREFIX.message. Requires a topic per table and PostgreSQL 14.
+        /// If neither this key nor message.prefix.exclude.list is set, all messages are delivered
+        /// under debezium.defaults, and none otherwise.
         "message.prefix.include.list": List, Some(""), Low;
-        /// Prefixes of messages to leave out.
+        /// Regular expressions for the prefixes of logical decoding messages that are not
+        /// delivered.
         "message.prefix.exclude.list": List, Some(""), Low;
     }
     .into()
 }
 
-/// Returns the problems of Debezium's keys.
+/// Validates the Debezium-specific configuration keys, and returns the problems found.
 pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     let mut problems = common::problems(&[RESTRICTED, common::RESTRICTED].concat(), config);
     problems.extend(
@@ -138,12 +146,14 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     problems
 }
 
-/// Returns the configuration with the values that its `driver.*` keys stand for.
+/// Returns the configuration with each JDBC `driver.*` property translated to the equivalent
+/// connector setting.
 pub(super) fn with_driver_keys(config: &Config) -> Result<Config, Problem> {
     driver::applied(super::driver::ALIASES, &super::keys::definition(), config)
 }
 
-/// Returns the filter on the prefixes of messages, or `None` if no message is delivered.
+/// Returns the filter that selects logical decoding messages by their prefix, or `None` if no such
+/// messages are delivered.
 pub(super) fn messages(config: &Config) -> Result<Option<NameFilter>, Problem> {
     let keys = ["message.prefix.include.list", "message.prefix.exclude.list"];
     let given = keys.into_iter().find(|key| config.given(key).is_some());
@@ -160,7 +170,8 @@ pub(super) fn messages(config: &Config) -> Result<Option<NameFilter>, Problem> {
     Ok((given.is_some() || config.flag(DEBEZIUM_DEFAULTS)).then_some(filter))
 }
 
-/// The formats of the types that are delivered as text without `debezium.defaults`.
+/// The formats in which `hstore` values, arrays and unknown types are delivered when
+/// `debezium.defaults=true`. Without that setting, they are delivered as text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TypeModes {
     pub(crate) has_hstore_maps: bool,

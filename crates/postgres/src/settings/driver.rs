@@ -1,4 +1,5 @@
-//! The properties of PostgreSQL's JDBC driver that stand for the connector's own keys.
+//! Maps properties of PostgreSQL's JDBC driver to the equivalent configuration keys of this
+//! connector.
 
 use highwater_cdc::debezium::driver::{Alias, TIMEOUT, same, seconds};
 use highwater_connector::KeyType;

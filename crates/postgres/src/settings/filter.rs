@@ -9,11 +9,12 @@ use crate::name::TableName;
 /// Schemas that are never captured.
 const SYSTEM_SCHEMAS: [&str; 3] = ["pg_catalog", "information_schema", "pg_toast"];
 
-/// The reason that a table is not captured although the lists select it.
+/// The reason that a table is not captured although the include and exclude lists select it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LeftOut {
     WorkTable,
-    /// It had the name of this excluded table, inherits from it, or was its partition.
+    /// The table may contain rows of the excluded table with this name. It was renamed from that
+    /// table, inherits from it, or was one of its partitions.
     ChildOf(TableName),
 }
 
@@ -23,7 +24,7 @@ pub(crate) enum LeftOut {
 pub(crate) struct Filter {
     schemas: NameFilter,
     tables: NameFilter,
-    /// The signal table, which is captured regardless of the lists.
+    /// The name of the signal table, which is captured regardless of the include and exclude lists.
     extra: Option<String>,
     /// Whether PostGIS's `spatial_ref_sys` counts as a system table, as in Debezium.
     ignores_postgis: bool,
@@ -46,7 +47,8 @@ impl Filter {
         Ok(Self { schemas, tables: lists(include_tables, exclude_tables)?, ..Self::default() })
     }
 
-    /// Applies the signal table and Debezium's defaults from `options`.
+    /// Returns this filter adjusted for `options`. The signal table is always captured, and
+    /// `debezium.defaults` makes `spatial_ref_sys` a system table.
     pub(crate) fn with(self, options: &Options) -> Self {
         let extra = options.signal_table.as_ref().map(|name| name.replace('"', ""));
         Self { extra, ignores_postgis: options.has_defaults, ..self }
@@ -56,7 +58,8 @@ impl Filter {
         self.extra.as_ref().is_some_and(|extra| extra.eq_ignore_ascii_case(&name.plain()))
     }
 
-    /// Returns true if the lists select a table by its own name.
+    /// Returns true if the include and exclude lists select this table name. The table's parents
+    /// are not considered.
     pub(crate) fn selects(&self, name: &TableName) -> bool {
         let schema = name.schema.as_str();
         let system = SYSTEM_SCHEMAS.contains(&schema)
@@ -72,8 +75,8 @@ impl Filter {
             && !self.is_extra(name)
     }
 
-    /// Returns true if `table.exclude.list` has a table's exact name. Such an exclusion follows the
-    /// table through a rename. A pattern such as `.*_staging` describes names, and does not.
+    /// Returns true if `table.exclude.list` contains the table's literal name. A literal exclusion
+    /// still applies after the table is renamed; a pattern such as `.*_staging` does not.
     pub(crate) fn excludes_exactly(&self, name: &TableName) -> bool {
         self.tables.exclude.spells_out(&name.plain(), &name.table) && !self.is_extra(name)
     }
@@ -84,8 +87,11 @@ impl Filter {
             || self.tables.include.spells_out(&name.plain(), &name.table) && self.selects(name)
     }
 
-    /// Returns true if the table is the work table of an online rebuild tool and the configuration
-    /// does not list it by its exact name. `exists` reports whether the table with an OID exists.
+    /// Returns true if the table is a temporary copy created by an online table rebuild tool, and
+    /// so must not be captured.
+    ///
+    /// Returns false if the configuration lists the table by its exact name. `exists` reports
+    /// whether a table with a given OID exists.
     pub(crate) fn is_work_table(&self, name: &TableName, exists: impl Fn(u32) -> bool) -> bool {
         let is_certain =
             |work: WorkTable<'_>| work.original.is_none_or(|oid| oid.parse().is_ok_and(&exists));
@@ -93,8 +99,10 @@ impl Filter {
             && !self.spells_out(name)
     }
 
-    /// Returns the first of a table's `parents` that is excluded or is a work table. Returns `None`
-    /// if the configuration lists the table itself by its exact name.
+    /// Returns the first of a table's `parents` that is excluded, or that is a temporary table of
+    /// an online rebuild tool.
+    ///
+    /// Returns `None` if the configuration lists the table `name` by its exact name.
     pub(crate) fn excluded_parent<'a>(
         &self,
         name: &TableName,
@@ -105,8 +113,10 @@ impl Filter {
         parents.into_iter().find(is_excluded).filter(|_| !self.spells_out(name))
     }
 
-    /// Returns true if a table is selected, by its own name or as a partition, and neither it nor a
-    /// partitioned table above it is excluded.
+    /// Returns true if the include and exclude lists capture a table. `ancestors` are the
+    /// partitioned tables above it.
+    ///
+    /// The table or one of its ancestors must be selected, and none of them may be excluded.
     pub(crate) fn captures(&self, name: &TableName, ancestors: &[TableName]) -> bool {
         let lineage = || [name].into_iter().chain(ancestors);
         lineage().any(|it| self.selects(it)) && self.excluded_parent(name, lineage()).is_none()

@@ -45,12 +45,18 @@ pub(crate) enum Autocreate {
     AllTables,
     /// The publication is created for the captured tables, and missing tables are added.
     Filtered,
-    /// Debezium's default within rule R8: for all tables if each has a replica identity, and otherwise
-    /// for the captured ones. Tables are added only if an include list names them.
+    /// A missing publication is created for all tables if every table has a replica identity.
+    /// Otherwise it is created for the captured tables only.
+    ///
+    /// Tables are added to an existing publication only if an include list selects them.
+    ///
+    /// See rule R8 in `docs/reference/invariants.md`.
     AllIfSafe,
 }
 
-/// The policy for a slot that exists without a stored offset (rule P3).
+/// The policy for a slot that exists without a stored offset.
+///
+/// See rule P3 in `docs/reference/invariants.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Adopt {
     /// Fail to start.
@@ -66,11 +72,13 @@ pub(crate) enum Adopt {
 pub(crate) struct Settings {
     pub(crate) login: Login,
     pub(crate) source: SourceSettings,
-    /// Debezium's formats for arrays and other types. Set under `debezium.defaults`.
+    /// The formats of arrays, `hstore` values and unknown types. `None` unless
+    /// `debezium.defaults=true`.
     pub(crate) types: Option<TypeModes>,
     /// The statement that runs at each heartbeat.
     pub(crate) heartbeat_query: Option<String>,
-    /// The prefixes of the logical decoding messages that are delivered, if any are.
+    /// The filter that selects logical decoding messages by their prefix. `None` if no such
+    /// messages are delivered.
     pub(crate) messages: Option<NameFilter>,
     /// Name of the slot.
     pub(crate) slot: String,
@@ -83,16 +91,18 @@ pub(crate) struct Settings {
     pub(crate) filter: Filter,
     /// The maximum number of rows in one poll of a snapshot.
     pub(crate) fetch_size: usize,
-    /// Connections that read a first snapshot.
+    /// The number of connections that read the initial snapshot in parallel.
     pub(crate) snapshot_threads: usize,
-    /// The response when a table changes without row events.
+    /// The action to take when a table's contents change without row events, for example through
+    /// `ALTER TABLE` (`table.change.handling.mode`).
     pub(crate) on_table_change: ChangeHandling,
     /// Whether the slot is synchronized to standbys.
     pub(crate) failover: bool,
-    /// The limit on spilled transactions, bytes.
+    /// The maximum disk space, in bytes, for uncommitted transactions that are spilled to disk.
     pub(crate) spill_limit: u64,
     pub(crate) spill_dir: PathBuf,
-    /// A hash of the settings that determine which events a transaction has; see [`fingerprint`].
+    /// A hash of the settings that select which changes are delivered; see [`fingerprint`]. It is
+    /// stored, so that a restart can detect a changed configuration.
     pub(crate) fingerprint: String,
     pub(crate) adopt: Adopt,
     /// Time between two status updates.
@@ -172,12 +182,14 @@ impl Settings {
         }
     }
 
-    /// Returns true if inserts into this table are signals.
+    /// Returns true if `name` is the signal table, whose inserted rows are commands to the
+    /// connector.
     pub(crate) fn is_signal_table(&self, name: &TableName) -> bool {
         self.filter.is_extra(name)
     }
 
-    /// Returns the SQL condition on the rows of an automatic snapshot.
+    /// Returns the configured SQL condition that filters a table's rows in automatic snapshots. The
+    /// condition does not apply to snapshots that an operator requests.
     pub(crate) fn snapshot_condition(
         &self,
         name: &TableName,
@@ -192,7 +204,8 @@ impl Settings {
     }
 }
 
-/// Returns a hash of all settings that determine which events a transaction has.
+/// Returns a hash of the settings that affect which of a transaction's changes are delivered, such
+/// as the table include list.
 pub(crate) fn fingerprint(config: &Config) -> String {
     const COUNTED: [&str; 6] = [
         "database.dbname",

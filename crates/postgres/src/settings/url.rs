@@ -7,7 +7,7 @@ use highwater_database::{ConnectionSettings, DatabaseUrl};
 
 const DATABASE: &str = "database.dbname";
 
-/// The URL syntax of this source.
+/// The parser for `postgres://` and `postgresql://` connection URLs.
 pub(crate) struct Url;
 
 impl UrlForm for Url {
@@ -59,7 +59,8 @@ impl UrlForm for Url {
     }
 }
 
-/// Returns the regular expression that matches only this table. `*` stands for any text.
+/// Converts a table name to a regular expression for `table.include.list`. Each `*` matches any
+/// text, and a name without a schema is taken to be in `public`.
 fn table_pattern(table: &str) -> String {
     let is_qualified = table.split('"').step_by(2).any(|unquoted| unquoted.contains('.'));
     let schema = if is_qualified { "" } else { r"public\." };

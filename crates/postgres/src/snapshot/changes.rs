@@ -1,8 +1,10 @@
-//! Brings a chunk up to date with the changes that were streamed but that its query could not see.
+//! Updates the rows of a snapshot chunk with streamed changes that the chunk's query could not see.
+//! No I/O.
 //!
-//! A chunk is delivered once the stream has passed every commit that its query saw. The stream may
-//! by then have delivered other commits too, such as one that still waits for a synchronous standby.
-//! Applying those to the chunk makes it the table's state at that place in the log. No I/O.
+//! A chunk is delivered after the stream has delivered every commit that the query saw. By then the
+//! stream may also have delivered commits that the query did not see, such as a commit that is
+//! waiting for a synchronous standby. Without this update, the chunk's older rows would overwrite
+//! those changes downstream.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,25 +19,29 @@ use crate::schema::table_schema::Table;
 /// The number of recently streamed transactions that are remembered.
 const RECENT_COMMITS: usize = 65_536;
 
-/// The memory for the changes of the table that is being read.
+/// The memory limit, in bytes, for buffering the streamed changes of the table that a snapshot is
+/// reading.
 const LOG_BYTES: usize = 32 << 20;
 
-/// The streamed changes of the table that is being read, and the ids of recent transactions.
+/// A buffer of the streamed changes to the table that an incremental snapshot is reading. It also
+/// remembers the ids of recently streamed transactions.
 #[derive(Debug)]
 pub(crate) struct ChangeLog {
-    /// The transactions that were streamed last, whatever they changed.
+    /// The ids of the most recently streamed transactions, for all tables.
     recent: VecDeque<u32>,
-    /// Transactions that may have been streamed by an earlier run.
+    /// The ids of the transactions that were running when the task started. The task may have
+    /// streamed them before its restart.
     running_at_start: Vec<u32>,
-    /// The newest transaction that no longer fits into `recent`.
+    /// The id of the newest transaction that was evicted from `recent`.
     forgotten: Option<u32>,
     table: Option<TableName>,
     changes: Vec<(Commit, Arc<Table>, Message)>,
     bytes: usize,
-    /// The last commit during which `changes` grew too large and was cleared.
+    /// The transaction during which the `changes` buffer last exceeded its memory limit and was
+    /// cleared.
     overflow: Option<Commit>,
-    /// The transaction snapshot of the last chunk. Changes that it contains need not be logged,
-    /// because later chunks contain them too.
+    /// The transaction snapshot in which the last chunk was read. Changes visible in it are not
+    /// buffered, because later chunks contain them too.
     seen: Option<Visibility>,
 }
 
@@ -54,13 +60,14 @@ impl ChangeLog {
         }
     }
 
-    /// Starts to log the changes of a table, or of none. It must be called between transactions.
+    /// Starts buffering the streamed changes of `table`, or stops buffering if it is `None`. Call
+    /// this only between transactions.
     pub(super) fn follow(&mut self, table: Option<&TableName>) {
         self.table = table.cloned();
         (self.changes, self.bytes, self.overflow, self.seen) = (Vec::new(), 0, None, None);
     }
 
-    /// Notes a streamed transaction.
+    /// Adds a transaction id to the list of recently streamed transactions.
     pub(crate) fn note_commit(&mut self, xid: u32) {
         if self.recent.len() >= RECENT_COMMITS {
             let oldest = self.recent.pop_front();
@@ -71,7 +78,7 @@ impl ChangeLog {
         self.recent.push_back(xid);
     }
 
-    /// Notes a streamed change.
+    /// Buffers a streamed change if it belongs to the table that a snapshot is reading.
     #[inline]
     pub(crate) fn note(&mut self, commit: Commit, table: &Arc<Table>, message: &Message) {
         if self.table.as_ref() != Some(&table.name)
@@ -86,14 +93,16 @@ impl ChangeLog {
         }
     }
 
-    /// Forgets the changes that a query saw. It must be called before the log is applied.
+    /// Discards the buffered changes that a chunk's query already saw. Call this before applying
+    /// the buffer to the chunk.
     pub(super) fn forget_seen(&mut self, visibility: &Visibility) {
         self.changes.retain(|(commit, ..)| !visibility.sees(*commit));
         self.bytes = if self.changes.is_empty() { 0 } else { self.bytes };
         self.seen = Some(visibility.clone());
     }
 
-    /// Returns true, and starts over, if the log has dropped changes.
+    /// Returns true if the change buffer exceeded its memory limit and lost changes. Resets that
+    /// condition.
     pub(super) fn take_overflow(&mut self) -> bool {
         let has_overflowed = self.overflow.is_some();
         if has_overflowed {
@@ -103,8 +112,11 @@ impl ChangeLog {
         has_overflowed
     }
 
-    /// Returns one of a table's `writers` whose changes are in neither the query's result nor this
-    /// log, although the stream may have delivered them.
+    /// Returns the id of a transaction in `writers` whose changes the snapshot chunk could
+    /// overwrite.
+    ///
+    /// Such a transaction may already have been streamed, but the chunk's query could not see it
+    /// and its changes are not in this buffer.
     pub(super) fn missed_writer(&self, writers: &[u32], visibility: &Visibility) -> Option<u32> {
         let is_logged = |xid: u32| self.changes.iter().any(|(commit, ..)| commit.xid == xid);
         let may_be_streamed = |xid: &u32| {
@@ -122,7 +134,8 @@ impl ChangeLog {
         self.changes.is_empty()
     }
 
-    /// Returns true if the log can be applied to rows with these columns.
+    /// Returns true if the buffered changes can be applied to snapshot rows that have these
+    /// columns.
     pub(super) fn fits<'a>(&self, columns: impl Iterator<Item = &'a str> + Clone) -> bool {
         self.changes.iter().all(|(_, table, message)| {
             let is_row = matches!(
@@ -133,7 +146,7 @@ impl ChangeLog {
         })
     }
 
-    /// Returns true if the log has an update that moved a row to `key`.
+    /// Returns true if a buffered UPDATE changed a row's key to `key`.
     pub(super) fn moved_to(&self, table: &Table, key: &Key) -> bool {
         let key_of = |tuple: &Tuple| Image::after(table, tuple).ok()?.key();
         self.changes.iter().any(|(.., message)| {
@@ -142,8 +155,8 @@ impl ChangeLog {
         })
     }
 
-    /// Applies the log to a chunk. A row whose key changed is removed, because its streamed change
-    /// carries the new row.
+    /// Applies the buffered changes to the rows of a snapshot chunk. A row whose key changed is
+    /// removed, because the streamed UPDATE already delivered the new row.
     pub(super) fn apply(&self, table: &Table, rows: &mut [Option<Tuple>]) {
         if self.changes.is_empty() {
             return;
@@ -173,7 +186,8 @@ impl ChangeLog {
     }
 }
 
-/// Copies a message, so that it does not keep a whole read buffer alive, and adds its size.
+/// Copies a message out of the shared read buffer, so that the buffer can be freed. Adds the
+/// message's size to `bytes`.
 fn owned(message: &Message, bytes: &mut usize) -> Message {
     let mut message = message.clone();
     let (old, new) = match &mut message {

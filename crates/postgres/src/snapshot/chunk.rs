@@ -13,31 +13,33 @@ use crate::pgoutput::Tuple;
 use crate::schema::key_order::Key;
 use crate::settings::Settings;
 
-/// The size at which a chunk ends, however few rows it has.
+/// The size limit of a snapshot chunk, in bytes.
 const CHUNK_BYTES: usize = 16 << 20;
 
-/// The rows to read.
+/// The rows of a table that a snapshot chunk query selects.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Rows {
-    /// No rows. The read only shows that the table is readable, before consumers empty their
-    /// copies.
+    /// No rows. The query only checks that the table is readable, before consumers are told to
+    /// delete its old rows.
     Probe,
-    /// Up to this many rows after a key.
+    /// At most the given number of rows, starting after the given key. If the key is `None`,
+    /// reading starts at the first row.
     After(Option<Key>, usize),
     /// The rows with these keys.
     Keys(Vec<Key>),
-    /// All rows. The caller copies them in the transaction, which stays open.
+    /// All rows of the table. The transaction is left open so that the caller can read them with
+    /// `COPY`.
     All,
 }
 
-/// A read of one chunk.
+/// The parameters of the query for one snapshot chunk.
 #[derive(Clone, Debug)]
 pub(super) struct Query {
-    /// The table whose columns and key the rows have.
+    /// The table under whose name the rows are delivered. It determines their columns and key.
     pub(super) output: Target,
     /// The table to query: `output` or one of its partitions.
     pub(super) source: Target,
-    /// An operator's SQL condition.
+    /// An SQL condition, from the operator's request or the configuration, that filters the rows.
     pub(super) condition: Option<String>,
     pub(super) rows: Rows,
     pub(super) lists_writers: bool,
@@ -52,8 +54,8 @@ impl Query {
     }
 }
 
-/// A chunk of rows that has been read. It is held until the stream reaches the WAL position of the
-/// read.
+/// The rows that one snapshot query returned. They are not delivered until the replication stream
+/// reaches the WAL position at which they were read.
 pub(super) struct Chunk {
     pub(super) query: Query,
     pub(super) point: QueryPoint,
@@ -65,16 +67,17 @@ pub(super) struct Chunk {
     pub(super) catalog: Option<Catalog>,
 }
 
-/// The reason that a chunk has no more rows.
+/// The reason that reading a snapshot chunk stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum End {
     Table,
     Key(Key),
-    /// It reached the size limit at its last row.
+    /// The chunk reached its size limit.
     Full,
 }
 
-/// Runs a query on `catalog`, or on a new connection.
+/// Reads one snapshot chunk. Uses the connection `catalog` if one is given, and otherwise opens a
+/// new one.
 pub(super) async fn read(
     settings: Arc<Settings>,
     catalog: Option<Catalog>,

@@ -1,7 +1,9 @@
-//! Reads tables in one exported snapshot, before their changes.
+//! The initial snapshot, which reads tables in one exported transaction snapshot before their
+//! changes are streamed.
 //!
-//! After an interruption, the rest of a table is read in a later snapshot. The stream then leaves
-//! out, for each key range, the changes that committed before that range's point.
+//! After an interruption, the remaining keys of a table are read in a newer transaction snapshot.
+//! Each key range then has its own WAL position. The stream skips a change if it committed before
+//! the position of its key's range.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -35,18 +37,24 @@ use crate::tracking::state::{Snapshots, TableState};
 /// The minimum time between two progress lines in the log.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 
-/// A first snapshot has nothing to remove, whether or not its table has a key.
+/// The properties of an initial snapshot that determine which markers surround a table's rows.
+///
+/// The value of `has_key` does not matter here, because consumers have no earlier rows to remove.
 const FIRST_READ: TableRead = TableRead { is_partial: false, is_repeat: false, has_key: true };
 
-/// An exported snapshot. It lasts until the session that exported it runs another command.
+/// A transaction snapshot that a replication slot exported, so that other connections can read in
+/// it. It is valid until the exporting session runs another command.
 pub(crate) struct Exported {
     pub(crate) name: String,
-    /// It contains the transactions whose commit records start below this position, and no others.
+    /// The snapshot's WAL position. The snapshot contains exactly the transactions whose commit
+    /// records start before it.
     pub(crate) point: Lsn,
     pub(crate) time_us: i64,
-    /// Whether an earlier run may have written snapshot rows that no stored offset covers.
+    /// Whether this snapshot continues an interrupted run. If so, the log may already have snapshot
+    /// rows that were written after the stored offset.
     pub(crate) is_resumed: bool,
-    /// Whether its slot replaces one that could not be resumed.
+    /// Whether changes were lost because the previous replication slot could not be resumed and was
+    /// replaced.
     pub(crate) has_lost_changes: bool,
 }
 
@@ -58,15 +66,16 @@ pub(crate) struct FirstReader {
     has_lost_changes: bool,
     pieces: Pieces,
     _planner: Background<()>,
-    /// The estimated rows of the tables that are not finished, in order.
+    /// The estimated row count of each unfinished table, in reading order. `None` for a table
+    /// without statistics.
     waiting: VecDeque<Option<u64>>,
     tables: usize,
-    /// The tables of this run, as notifications list them.
+    /// The names of the tables in this snapshot, formatted for snapshot notifications.
     names: String,
     has_begun: bool,
     current: Option<Current>,
     begun: Instant,
-    /// Rows so far, over all tables of this run.
+    /// The number of rows read from all tables since the task started.
     read: u64,
     logged: Instant,
 }
@@ -80,7 +89,8 @@ struct Current {
     is_resumed: bool,
 }
 
-/// Returns the names that wait for their first snapshot, in reading order.
+/// Returns the tables that are waiting for their initial snapshot, in the order in which they are
+/// read.
 pub(crate) fn pending(tracker: &Tracker) -> Vec<TableName> {
     let all = tracker.all_snapshots();
     all.filter(|(_, it)| it.first.as_ref().is_some_and(|first| !first.is_done()))
@@ -88,12 +98,17 @@ pub(crate) fn pending(tracker: &Tracker) -> Vec<TableName> {
         .collect()
 }
 
-/// Returns the reason for the snapshot of a table after the slot was replaced.
+/// Returns the message that explains that a table is read again because the replication slot was
+/// replaced.
 pub(crate) fn lost_with_slot(name: &TableName) -> String {
     format!("changes of {name} were lost with the previous slot")
 }
 
-/// Decides where each pending table continues. `inventory` must be as of the exported snapshot.
+/// Returns the tables that the initial snapshot must still read, each with the key after which to
+/// resume.
+///
+/// The table definitions in `inventory` must come from the same exported snapshot in which the rows
+/// will be read.
 fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key>)> {
     let now: HashMap<&TableName, _> =
         inventory.outputs().map(|table| (&table.name, table)).collect();
@@ -130,7 +145,8 @@ fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key
 }
 
 impl FirstReader {
-    /// Plans the snapshot and starts its readers. The caller must store the state before any row.
+    /// Plans the initial snapshot and starts its background readers. The caller must store the
+    /// updated `tracker` state before it writes any snapshot row.
     pub(crate) async fn start(
         settings: &Arc<Settings>,
         catalog: Catalog,
@@ -182,7 +198,8 @@ impl FirstReader {
         self.waiting.is_empty()
     }
 
-    /// Appends up to about `most` records, or those that arrive until `deadline`.
+    /// Appends snapshot records to `items` until it has about `most` records, `deadline` passes, or
+    /// the snapshot ends.
     ///
     /// # Errors
     /// When the server fails or a row cannot be delivered.
@@ -231,8 +248,10 @@ impl FirstReader {
         Ok(())
     }
 
-    /// Delivers the oldest buffered `COPY` row, if there is one. `mark` gives the row's
-    /// `source.snapshot` value, unless the row is marked as the first of its table.
+    /// Appends the record for the next buffered snapshot row, if there is one.
+    ///
+    /// `mark` is the record's `source.snapshot` value. Under `debezium.defaults`, the first row of
+    /// a table may be marked as such instead.
     fn row(
         &mut self,
         mark: SnapshotMark,
@@ -334,14 +353,14 @@ impl FirstReader {
         Ok(())
     }
 
-    /// Returns one sentence about the progress.
+    /// Returns a one-line summary of the snapshot's progress, for the task's status.
     pub(crate) fn activity(&self) -> String {
         let done = self.tables.saturating_sub(self.waiting.len());
         let between = || format!("snapshot: {done} of {} tables read", self.tables);
         self.progress().map_or_else(between, |progress| progress.says())
     }
 
-    /// Returns the progress as machine-readable facts.
+    /// Returns the snapshot's progress as name-value pairs for the task's status.
     pub(crate) fn facts(&self) -> Vec<Fact> {
         self.progress().map(|progress| progress.facts()).unwrap_or_default()
     }
@@ -361,7 +380,7 @@ impl FirstReader {
     }
 }
 
-/// Moves the offset to the state that follows the snapshot.
+/// Updates the offset's state to record that the initial snapshot is complete.
 pub(crate) fn finish(tracker: &mut Tracker) {
     let state = &mut tracker.offset.state;
     *state = if state.is_slotless() { State::Complete } else { State::Streaming };

@@ -1,8 +1,11 @@
-//! Runs snapshot jobs one at a time while changes flow (ADR 20).
+//! Runs incremental snapshots, one table at a time, while changes continue to be streamed.
 //!
-//! Each step is delivered between two transactions and ends with a stored offset. The first step
-//! writes `SNAPSHOT_BEGIN`, each further one a chunk, and the last `SNAPSHOT_END`. A table without a
-//! sorted key is one step, during which the stream waits.
+//! A snapshot job runs in steps. Each step writes its records between two streamed transactions,
+//! and ends by storing an offset. The first step writes the `SNAPSHOT_BEGIN` marker, each further
+//! step writes one chunk of rows, and the last step writes `SNAPSHOT_END`. A table without a
+//! sortable key is read in a single step, during which streaming pauses.
+//!
+//! For the design, see ADR 20 in `docs/adr`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,65 +37,74 @@ use crate::settings::Settings;
 use crate::tracking::Tracker;
 use crate::tracking::job::{Job, Scope, restart};
 
-/// The pause before a chunk is read again because of a transaction that it could not see.
+/// The pause before retrying a chunk whose query could not yet see a committed transaction.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The pause before a chunk is read again after an error.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
 
-/// The time for which a requested table may be unknown before its job fails.
+/// The time that a snapshot job waits for a catalog check to find its table. After this time, the
+/// job fails.
 const TABLE_WAIT: Duration = Duration::from_secs(60);
 
-/// The parts of the stream that a snapshot step reads and changes.
+/// The state of the streaming phase that one step of an incremental snapshot needs to read and
+/// modify.
 pub(crate) struct StepContext<'a> {
     pub(crate) delivery: &'a mut Delivery,
     pub(crate) changes: &'a mut ChangeLog,
     pub(crate) store: &'a Arc<dyn TaskStore>,
-    /// The stream has delivered exactly the commits below this position.
+    /// The current position of the replication stream. All transactions that committed before it
+    /// have been delivered, and no later ones.
     pub(crate) passed: Lsn,
     pub(crate) items: &'a mut Vec<SourceItem>,
 }
 
 enum Step {
-    /// The next read starts at this time.
+    /// The job is pausing. It reads its next chunk at this time.
     Pausing(Instant),
     Reading(Background<Result<Chunk, ConnectorError>>),
     Due(Box<Chunk>),
     Copying(Box<(Table, Stamp)>, mpsc::Receiver<Batch>, Background<()>),
-    /// All rows are delivered. The next step searches the topic for keys that the table no longer
-    /// has.
+    /// All rows are delivered. The next step scans the table's topic for keys that no longer exist
+    /// in the table.
     Sweep(Box<Table>, (Lsn, Generation)),
     Deleting(Box<Table>, mpsc::Receiver<Vanished>, Background<()>),
 }
 
 struct Active {
     name: TableName,
-    /// A copy of the job without its progress, used to detect that the job was replaced.
+    /// A copy of the running job without its progress. If it differs from the stored job, the job
+    /// was cancelled or replaced.
     identity: Job,
     step: Step,
     started: Instant,
-    /// Whether the table turned out to have no sorted key.
+    /// Whether the table has no key that an index can sort, so that it cannot be read in chunks.
     is_unordered: bool,
-    /// Whether queries are known to see every transaction that was streamed before the job began to
-    /// record the table's changes.
+    /// Whether the job has checked that its queries can see every transaction that was streamed
+    /// before the job began.
+    ///
+    /// A streamed commit can still be invisible to queries while it waits for a synchronous
+    /// standby.
     is_verified: bool,
-    /// The transactions that must end before the job begins. They may have written rows before the
-    /// table was published, and the stream does not send such rows.
+    /// The ids of the transactions that must end before the job begins.
+    ///
+    /// They may have written rows before the table was added to the publication. The stream never
+    /// sends those rows, so the snapshot must be able to see them.
     blockers: Option<Vec<u32>>,
     chunk_rows: usize,
-    /// The rows of an unordered table so far.
+    /// The number of rows copied so far from a table that is read in a single query.
     copied: u64,
     previous: Option<QueryPoint>,
-    /// The reason that it is not making progress.
+    /// The reason that the snapshot job is not making progress, if any.
     obstacle: Option<String>,
 }
 
-/// The runner of snapshot jobs.
+/// Runs the queued incremental snapshot jobs, one at a time.
 pub(crate) struct Incremental {
     settings: Arc<Settings>,
     active: Option<Active>,
     connection: Option<Catalog>,
-    /// The position at which the stream began.
+    /// The LSN at which this task started streaming.
     started: Lsn,
 }
 
@@ -103,12 +115,16 @@ fn identity(job: &Job) -> Job {
     identity
 }
 
-/// Returns the configured condition on a job's rows. A request overrides it.
+/// Returns the configured SQL condition that filters the rows of an automatic snapshot job. Returns
+/// `None` for a job that an operator or a signal requested.
 fn condition<'a>(tracker: &'a Tracker, name: &TableName, job: &Job) -> Option<&'a str> {
     tracker.snapshot_condition(name).filter(|_| job.request.is_none())
 }
 
-/// Returns the facts that decide how a job removes the rows that its table no longer has.
+/// Summarizes a snapshot job: whether it reads only some rows, whether the table was delivered
+/// before, and whether it has a key.
+///
+/// The summary determines which markers or tombstones tell consumers to remove old rows.
 fn table_read(delivery: &Delivery, name: &TableName, job: &Job, has_key: bool) -> TableRead {
     let is_per_table = delivery.output.is_per_table();
     TableRead {
@@ -129,8 +145,8 @@ impl Incremental {
         self.active.is_some()
     }
 
-    /// Returns the WAL position that the stream must reach before the waiting chunk can be
-    /// delivered, if a chunk is waiting.
+    /// Returns the WAL position that the stream must reach before the chunk that was just read can
+    /// be delivered. Returns `None` if no chunk is waiting.
     pub(crate) fn barrier(&self) -> Option<Lsn> {
         match &self.active.as_ref()?.step {
             Step::Due(chunk) => Some(chunk.point.barrier),
@@ -138,7 +154,8 @@ impl Incremental {
         }
     }
 
-    /// Returns true while the stream must not deliver changes.
+    /// Returns true while streaming must pause for the snapshot: while a table is read in a single
+    /// query, or while tombstones are written for deleted keys.
     pub(crate) fn holds_stream(&self) -> bool {
         self.active.as_ref().is_some_and(|active| match active.step {
             Step::Reading(_) => active.is_unordered,
@@ -147,12 +164,14 @@ impl Incremental {
         })
     }
 
-    /// Abandons the current step if it is for a table that changed.
+    /// Abandons the current step of the snapshot job if the job is reading the table `name`. Called
+    /// when a catalog check finds that the table has changed.
     pub(crate) fn reset(&mut self, name: &TableName) {
         self.active.take_if(|active| active.name == *name);
     }
 
-    /// Discards a chunk of a table that is being read or waits, so that it is read again.
+    /// Discards the pending snapshot chunk of table `name`, if any, so that the chunk is read
+    /// again.
     pub(crate) fn reread(&mut self, name: &TableName) {
         let is_pending =
             |active: &&mut Active| matches!(active.step, Step::Reading(_) | Step::Due(_));
@@ -162,10 +181,11 @@ impl Incremental {
         }
     }
 
-    /// Advances the current job as far as is possible without waiting.
+    /// Advances the current snapshot job by one step, without waiting for its background query.
     ///
     /// # Errors
-    /// When a row cannot be delivered, or a table that changed cannot be read again.
+    /// When a row cannot be delivered, or when the snapshot of a table that changed without row
+    /// events fails.
     pub(crate) async fn step(&mut self, turn: &mut StepContext<'_>) -> Result<(), ConnectorError> {
         let tracker = &turn.delivery.tracker;
         if tracker.header().is_paused && !self.holds_stream() {
@@ -214,7 +234,8 @@ impl Incremental {
         Ok(())
     }
 
-    /// Chooses the job that has begun, or else the first.
+    /// Selects the snapshot job to run: the one already in progress, or else the first in the
+    /// queue.
     async fn activate(&self, turn: &mut StepContext<'_>) -> Result<Option<Active>, ConnectorError> {
         let delivery = &mut *turn.delivery;
         let next = delivery.tracker.jobs.waiting().next();
@@ -319,8 +340,11 @@ impl Incremental {
         Ok(Step::Reading(Background::spawn(read)))
     }
 
-    /// Delivers a snapshot chunk, provided that the stream has reached the chunk's barrier LSN and
-    /// the chunk's rows can be updated with the changes streamed since they were read.
+    /// Delivers a snapshot chunk if the stream has reached the WAL position at which the chunk was
+    /// read. Otherwise the chunk keeps waiting.
+    ///
+    /// The chunk's rows are first updated with the changes that were streamed since the read. If
+    /// that is not possible, the chunk is read again.
     fn offer(
         &mut self,
         active: &mut Active,
@@ -407,7 +431,8 @@ impl Incremental {
         Ok(Step::Copying(version, rows, work))
     }
 
-    /// Ends a job whose rows are all delivered, or that has no table to read.
+    /// Ends a snapshot job, and tells consumers to remove rows that no longer exist. Called when
+    /// all rows are delivered, or when the job's table is gone.
     fn finish(
         &self,
         active: &Active,
@@ -458,7 +483,8 @@ impl Incremental {
         Ok(Step::Sweep(Box::new(table), began))
     }
 
-    /// Returns the progress as part of a sentence.
+    /// Returns a phrase for the task's status, such as `snapshot of public.orders: 1,000 rows`.
+    /// Returns `None` if no snapshot is running or paused.
     pub(crate) fn activity(&self, delivery: &Delivery) -> Option<String> {
         let Some(active) = &self.active else {
             return delivery
@@ -479,7 +505,7 @@ impl Incremental {
         Some(format!("snapshot of {}: {rows} rows{state}", active.name))
     }
 
-    /// Returns the progress as machine-readable facts.
+    /// Returns the running snapshot job's progress as name-value pairs for the task's status.
     pub(crate) fn facts(&self, delivery: &Delivery) -> Vec<Fact> {
         let Some(active) = &self.active else { return Vec::new() };
         let rows =
@@ -492,7 +518,8 @@ impl Incremental {
     }
 }
 
-/// Starts to copy all rows of a table in the chunk's open transaction.
+/// Starts a background `COPY` of a whole table, in the transaction that `chunk` left open. Used for
+/// a table without a sortable key.
 fn start_copy(
     active: &mut Active,
     chunk: Chunk,
@@ -511,7 +538,8 @@ fn start_copy(
     Step::Copying(Box::new(version), rows, work)
 }
 
-/// Returns the reason that a chunk must be read again.
+/// Returns the reason that a snapshot chunk cannot be delivered and must be read again, or `None`
+/// if it can be delivered.
 fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Option<String> {
     if changes.take_overflow() {
         active.is_verified = false;
@@ -540,7 +568,8 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
     (!is_current).then(|| "reading again because the table changed during the read".to_owned())
 }
 
-/// Returns the reason to read a chunk again if the stream has delivered a newer shape of its table.
+/// Returns the reason to read a snapshot chunk again if its table was altered during the read. In
+/// that case the stream has already delivered the newer schema.
 fn outdated(chunk: &Chunk, delivery: &Delivery) -> Option<String> {
     let (oid, visibility) = (chunk.query.output.oid, &chunk.point.visibility);
     let newest = delivery.output.shared.history.by_id(&delivery.tracker.table_id(oid))?;
@@ -655,8 +684,13 @@ fn complete(active: &Active, turn: &mut StepContext<'_>) -> Step {
     Step::Pausing(Instant::now())
 }
 
-/// Handles an error in a snapshot job. A transient error is retried. Otherwise a requested snapshot
-/// fails without stopping the task, and a snapshot that rule R7 demands stops the task.
+/// Handles an error in a snapshot job. A transient error is retried.
+///
+/// After a permanent error, a job that an operator requested is marked as failed, and streaming
+/// continues. If the job was needed to correct consumers' data after a table changed without row
+/// events, the task stops.
+///
+/// See rule R7 in `docs/reference/invariants.md`.
 fn fail(
     active: &mut Active,
     error: ConnectorError,

@@ -1,11 +1,11 @@
-//! Reads tables in key-ordered chunks. Uses `catalog`, `tracking` and `output`.
+//! Snapshots, which read the existing rows of tables in chunks sorted by key.
 //!
-//! - `first` reads tables in one exported snapshot before their changes, with the parallel readers
-//!   of `readers`.
-//! - `incremental` reads tables while changes flow. `chunk` reads one chunk, and `changes` brings
-//!   it up to date.
-//! - `recovery` finds the rows that reached the log after the stored offset.
-//! - `request` accepts and reports an operator's requests.
+//! - `first` runs the initial snapshot, before changes are streamed. `readers` reads its chunks in
+//!   parallel.
+//! - `incremental` runs snapshots while changes are streamed. `chunk` reads one chunk, and
+//!   `changes` applies concurrent changes to its rows.
+//! - `recovery` finds the rows that an interrupted snapshot wrote after the stored offset.
+//! - `request` validates an operator's snapshot requests and reports their progress.
 
 pub(crate) mod changes;
 mod chunk;

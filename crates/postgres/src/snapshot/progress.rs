@@ -21,7 +21,7 @@ pub(crate) struct Progress {
     pub(crate) estimate: u64,
     /// The estimated row count of the remaining tables; `None` if one of them has no statistics.
     pub(crate) waiting: Option<u64>,
-    /// Rows that were read in this run, over all tables.
+    /// The number of rows read from all tables since the task started.
     pub(crate) read: u64,
     /// The time spent reading in this run.
     pub(crate) elapsed: Duration,
@@ -62,7 +62,7 @@ impl Progress {
         )
     }
 
-    /// Returns the progress as machine-readable facts.
+    /// Returns the snapshot's progress as name-value pairs for the task's status.
     pub(crate) fn facts(&self) -> Vec<Fact> {
         let number = |name, value: Option<u64>| Some((name, value?.to_string()));
         [

@@ -1,7 +1,9 @@
-//! Reads the chunks of an exported snapshot in parallel, and passes them on in order.
+//! Reads the chunks of the initial snapshot over parallel connections, and returns them in key
+//! order.
 //!
-//! One connection finds where each chunk ends. The others each copy one chunk into a bounded queue.
-//! Because chunks are delivered in key order, a single key describes a table's progress.
+//! One connection finds the key at which each chunk ends. Each other connection copies one chunk at
+//! a time into a bounded queue. Because chunks are delivered in key order, a table's progress can
+//! be stored as a single key.
 
 use std::sync::Arc;
 
@@ -17,21 +19,23 @@ use crate::catalog::rows::{Layout, Target};
 use crate::schema::key_order::Key;
 use crate::settings::Settings;
 
-/// The size at which a reader passes its rows on.
+/// The size, in bytes, at which a reader sends its batch of rows to the task.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// The batches of one chunk that may wait.
+/// The maximum number of row batches that are queued for one chunk.
 const WAITING_BATCHES: usize = 16;
 
-/// The next rows of a chunk, or `None` at its end.
+/// A batch of rows from a snapshot chunk, in `COPY` text format. `Ok(None)` marks the end of the
+/// chunk.
 pub(super) type Batch = Result<Option<Vec<Bytes>>, ConnectorError>;
 
-/// The next part of the snapshot.
+/// A message from the parallel snapshot readers: the start of a table, or a chunk of rows.
 pub(super) enum Piece {
-    /// A table starts, or continues after a key.
+    /// The start of a table. `is_resumed` is true if an interrupted read of the table is being
+    /// continued.
     Table { target: Arc<Target>, layout: Arc<Layout>, is_resumed: bool },
-    /// The table's rows up to the key `through`, or to its end. `end` is the `source.snapshot`
-    /// value of the last row.
+    /// A chunk of rows that ends at the key `through`, or at the end of the table if that is
+    /// `None`. `end` is the `source.snapshot` value for the last row.
     Chunk { rows: mpsc::Receiver<Batch>, through: Option<Key>, end: SnapshotMark },
 }
 
@@ -46,7 +50,8 @@ struct Planner {
     readers: JoinSet<Option<Catalog>>,
 }
 
-/// Starts to read `tables`, each after its key if it has one.
+/// Starts reading `tables` in the background. A table that comes with a key is resumed after that
+/// key.
 pub(super) fn spawn(
     settings: &Arc<Settings>,
     catalog: Catalog,
@@ -65,7 +70,8 @@ pub(super) fn spawn(
     (receiver, work)
 }
 
-/// Begins a transaction that reads a table. Returns the condition on its rows.
+/// Begins a transaction that reads a table in the exported snapshot. Returns the SQL condition that
+/// selects the rows to read.
 async fn open(
     (settings, catalog): (&Settings, &Catalog),
     target: &Target,
@@ -145,7 +151,7 @@ impl Planner {
         }
     }
 
-    /// Finds the end of the next chunk.
+    /// Queries the key of the last row in the table's next snapshot chunk.
     async fn chunk_end(
         &self,
         target: &Target,
@@ -196,8 +202,8 @@ impl Planner {
         receiver
     }
 
-    /// Sends a piece. Errors are ignored, because the receiver is dropped only together with this
-    /// task.
+    /// Sends the start of a table, or a chunk, to the snapshot reader. A closed channel is ignored,
+    /// because this background task is cancelled when the receiver is dropped.
     async fn send(&self, piece: Piece) {
         let _ = self.pieces.send(Ok(piece)).await;
     }

@@ -1,8 +1,11 @@
-//! Reads the log past the stored offset, so that a snapshot continues without repeating a row.
+//! Finds the snapshot rows that were written to the log after the stored offset, so that an
+//! interrupted snapshot resumes without repeating them.
 //!
-//! A trail has one partition, and a snapshot's rows are in key order, so its last record tells how
-//! far the snapshot got. A table's topic has no order among its partitions, so the keys of its
-//! newest snapshot rows are collected and left out instead.
+//! If all tables share one topic (the trail), that topic has a single partition and the rows are in
+//! key order. Its last record therefore shows how far the snapshot got.
+//!
+//! A per-table topic has no order across its partitions. So the keys of its newest snapshot rows
+//! are collected, and the resumed snapshot skips those keys.
 
 use std::ops::ControlFlow;
 
@@ -18,10 +21,11 @@ use crate::offset::lsn::Lsn;
 use crate::output::delivery::Delivery;
 use crate::schema::key_order::Key;
 
-/// The most keys that are collected. Rows beyond them are delivered again.
+/// The maximum number of already delivered keys that are remembered when a snapshot resumes. Any
+/// further rows are delivered twice.
 const DELIVERED_KEYS: usize = 1_000_000;
 
-/// The last record of a trail, if a snapshot wrote it.
+/// The last record in the connector's change topic (the trail), parsed if a snapshot wrote it.
 struct LastRecord {
     table: TableName,
     op: String,
@@ -50,8 +54,12 @@ impl LastRecord {
     }
 }
 
-/// Parses a record key back into column texts. This works because keys on a trail hold the source's
-/// own text (rule R1).
+/// Parses a JSON record key back into PostgreSQL's text for each key column.
+///
+/// This is possible because records in the connector's single change topic (the trail) keep
+/// PostgreSQL's own text for values.
+///
+/// See rule R1 in `docs/reference/invariants.md`.
 fn parse_key(key: &[u8]) -> Option<Key> {
     let column = |(name, json): (std::borrow::Cow<'_, str>, &str)| {
         let text = match json {
@@ -69,7 +77,8 @@ fn parse_key(key: &[u8]) -> Option<Key> {
         .collect()
 }
 
-/// Moves the progress of an interrupted snapshot to the last record of the trail.
+/// Advances the stored progress of an interrupted snapshot to the last row in the connector's
+/// change topic (the trail), so that no row is repeated.
 ///
 /// # Errors
 /// When the log cannot be read.
@@ -115,8 +124,8 @@ pub(crate) async fn catch_up_with_trail(
     Ok(())
 }
 
-/// Advances the first snapshot to the last record. Tables are read in name order, so all earlier
-/// tables are complete.
+/// Advances the initial snapshot's progress to `last`, the last record that it wrote. Tables are
+/// read in name order, so all tables with earlier names are marked as complete.
 fn continue_first(delivery: &mut Delivery, last: LastRecord, point: Lsn) {
     let index = delivery.index;
     for name in pending(&delivery.tracker).iter().take_while(|name| **name <= last.table) {
@@ -150,8 +159,11 @@ fn continue_job(delivery: &mut Delivery, last: LastRecord, stored_index: u64) {
     });
 }
 
-/// Collects the keys of the snapshot rows from event index `from` on at the end of a table's topic.
-/// The changes that were streamed since the task `started` may follow them.
+/// Collects the keys that an interrupted snapshot already wrote to a table's topic, so that the
+/// resumed snapshot can skip them.
+///
+/// Reads the topic backwards, down to the snapshot row with the event index `from`. Changes that
+/// were streamed at or after the LSN `started` are ignored.
 ///
 /// # Errors
 /// When the log cannot be read.

@@ -1,5 +1,7 @@
-//! Snapshots on request. The worker writes each request to the signals topic, from which the task
-//! takes it, so nothing is written to the database.
+//! Handles an operator's requests to start or cancel a snapshot.
+//!
+//! The worker writes each request to the connector's signals topic, and the task reads it from
+//! there. Nothing is written to the source database.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +39,10 @@ pub(crate) async fn order(
     }
 }
 
-/// Returns the names under which the requested tables are delivered, after a trial read of each.
+/// Resolves the table names in a snapshot request to the qualified names that records carry.
+///
+/// Checks that the user may read each table, and that the server accepts the request's SQL
+/// condition.
 async fn resolve(
     settings: &Settings,
     arguments: &Arguments,
@@ -84,8 +89,11 @@ async fn resolve(
     Ok(tables.iter().map(|table| table.name.to_string()).collect())
 }
 
-/// Finds a captured table by its name, in any case and with or without its schema. A partitioned
-/// table resolves to its partitions, unless they are published under its name.
+/// Finds the captured tables that `name` refers to. The name is case-insensitive, and its schema is
+/// optional.
+///
+/// A partitioned table resolves to its partitions. If the partitions are published under the
+/// partitioned table's name, it resolves to that table instead.
 fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>, ConnectorError> {
     // A name may have quotes that it does not need.
     let exact = name
@@ -113,7 +121,8 @@ fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>
     }
 }
 
-/// Builds the report `snapshot` from the stored state.
+/// Builds the JSON report that shows each table's snapshot progress and the pending snapshot
+/// requests. It reads the state and signals topics.
 ///
 /// # Errors
 /// When the log cannot be read, or the state is incomplete.

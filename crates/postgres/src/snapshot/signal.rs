@@ -10,11 +10,13 @@ use crate::pgoutput::{Cell, Tuple};
 use crate::settings::filter::Filter;
 use crate::tracking::Tracker;
 
-/// The tables that a signal can name.
+/// The captured tables, against which the table names in a snapshot signal are matched.
 struct Captured<'a> {
     tracker: &'a Tracker,
-    /// The filter for tables that are newer than the last check. `None` for an operator's request,
-    /// whose tables were found in the catalog.
+    /// The table filter. It lets a signal name a table that was created after the last catalog
+    /// check.
+    ///
+    /// `None` for an operator's request, whose tables were already looked up in the catalog.
     filter: Option<&'a Filter>,
 }
 
@@ -24,7 +26,8 @@ impl CapturedTables<TableName> for Captured<'_> {
         outputs.map(|(_, state)| state.name.clone()).collect()
     }
 
-    /// A partitioned table's name selects its partitions.
+    /// Returns the names that a signal's pattern may match to select this table. A partition is
+    /// also selected by the names of its parents.
     fn pattern_names(&self, name: &TableName) -> Vec<String> {
         rule_names(name, &self.tracker.ancestors_of(name))
     }
@@ -34,15 +37,16 @@ impl CapturedTables<TableName> for Captured<'_> {
     }
 }
 
-/// Handles a record of the connector's own signals topic.
+/// Applies an operator's request to start or cancel a snapshot, read from the connector's own
+/// signals topic.
 pub(crate) fn take_request(Delivery { tracker, output, .. }: &mut Delivery, record: &OwnRecord) {
     tracker.header_mut().next_signal = record.offset + 1;
     let value = record.value.as_deref().unwrap_or_default();
     tracker.obey(Command::of_request(value, &output.settings, &Captured { tracker, filter: None }));
 }
 
-/// Handles a record of Debezium's signal topic. Connectors may share the topic, so the key names the
-/// recipient.
+/// Applies a signal from the Debezium signal topic. Several connectors may share that topic, so the
+/// record is ignored unless its key is this connector's topic prefix.
 pub(crate) fn take_record(delivery: &mut Delivery, record: &OwnRecord) {
     if let Some((_, next)) = &mut delivery.tracker.header_mut().next_external_signal {
         *next = record.offset + 1;

@@ -1,8 +1,14 @@
-//! Starts a task: collects the facts, decides, and only then changes anything on the server.
+//! Starts a task. Nothing on the server is changed until the server's state has been read and
+//! checked.
 //!
-//! The order is publication, intent, slot, position. A slot that is created before its publication
-//! can never be read, because the publication is looked up as of each change. A slot that is
-//! created before its intent is stored is orphaned by a crash (rule P3).
+//! A first start has four steps: create the publication, store an offset that announces the slot,
+//! create the slot, and store the slot's position.
+//!
+//! The publication must precede the slot, because the server looks up the publication as of each
+//! change. The announcing offset must precede the slot, because after a crash the connector could
+//! not otherwise recognize the slot as its own.
+//!
+//! See rule P3 in `docs/reference/invariants.md`.
 
 mod connections;
 pub(crate) mod move_plan;
@@ -39,15 +45,17 @@ use slot::{Export, Purpose};
 pub(crate) use slot::{drop_slot, released};
 pub(crate) use stored::{forms_unstated, read};
 
-/// A started source.
+/// The result of a task's startup: everything needed to run the initial snapshot and then stream
+/// changes.
 pub(crate) struct Opened {
-    /// Builds the records. Its table state must be stored before anything else is written.
+    /// The record builder and the table state. The table state must be stored before any other
+    /// record is written.
     pub(crate) delivery: Delivery,
     /// The reader of the initial snapshot. Set if tables are read before changes are streamed.
     pub(crate) first: Option<FirstReader>,
     /// The name of the temporary slot that exports the snapshot for `first`.
     pub(crate) temporary: Option<String>,
-    /// The records of the descriptions that the start changed.
+    /// The records for the table schemas that were updated during startup.
     pub(crate) items: Vec<SourceItem>,
     pub(crate) opening: Opening,
     pub(crate) findings: Vec<Finding>,
@@ -59,16 +67,19 @@ struct Starter<'a> {
     connections: Connections,
     capacity: Capacity,
     generation: Generation,
-    /// The snapshot of a slot that was just created.
+    /// The name and LSN of the transaction snapshot that a newly created replication slot exported.
     export: Option<Export>,
     /// Whether the new slot replaces one that could not be resumed.
     has_lost_changes: bool,
 }
 
-/// Opens the source. Returns `None` if a snapshot under `initial_only` is complete.
+/// Connects to the database, runs the startup checks, and prepares the snapshot or the stream.
+///
+/// Returns `None` if `snapshot.mode` is `initial_only` and the snapshot is already complete.
 ///
 /// # Errors
-/// When rule P3 or a preflight check rejects the start, or the server fails.
+/// When the task cannot resume from the stored offset without missing changes, a preflight check
+/// fails, or the server fails.
 pub(crate) async fn open(
     settings: &Arc<Settings>,
     start: Start,
@@ -182,8 +193,10 @@ impl Starter<'_> {
         }
     }
 
-    /// Creates or takes over the slot, and returns the stored offset. `replaces` is true if a new slot
-    /// replaces a history that consumers have seen.
+    /// Carries out the start decision `action`, creating or adopting the replication slot if
+    /// needed. Returns the offset from which the task starts.
+    ///
+    /// `replaces` is true if the connector is starting over after it has already delivered records.
     async fn act(
         &mut self,
         action: Action,
@@ -230,8 +243,11 @@ impl Starter<'_> {
         self.store.store(&offset.write()).await.map(|()| offset)
     }
 
-    /// Updates the stored state with what the log already holds, and adds new tables to the
-    /// publication. Returns the tables that are newly captured.
+    /// Prepares a restart from a stored offset. Returns the newly captured tables, which must be
+    /// read before streaming begins.
+    ///
+    /// Advances an interrupted snapshot past the rows that are already in the log, and adds new
+    /// tables to the publication.
     async fn resume(
         &mut self,
         delivery: &mut Delivery,
@@ -282,8 +298,11 @@ impl Starter<'_> {
         Ok(joining)
     }
 
-    /// Completes the start. Exports a snapshot if any table waits to be read, and records the
-    /// tables' state as of that snapshot for later comparisons.
+    /// Runs the last step of startup. Exports a transaction snapshot if any table needs an initial
+    /// read.
+    ///
+    /// Also stores the table definitions as of that snapshot, so that later catalog checks can
+    /// detect changes.
     async fn finish(
         mut self,
         mut delivery: Delivery,
@@ -359,8 +378,11 @@ impl Starter<'_> {
     }
 }
 
-/// Updates the stored descriptions at a start, and returns their records. With a new table state,
-/// the inventory is as of the stream's position, and snapshots replace what consumers have.
+/// Updates the stored table schemas at startup, and returns the records for the new versions.
+///
+/// `is_new_state` is true if the connector starts with a new slot and no table state. Only then are
+/// the columns taken from the catalog, because the catalog was read at the position where streaming
+/// starts.
 fn describe_tables(
     delivery: &mut Delivery,
     inventory: &Inventory,
@@ -377,7 +399,8 @@ fn describe_tables(
     delivery.write_revision(&revision, &mut items).map(|()| items)
 }
 
-/// Reserves the topics that earlier runs used, so that a new table cannot take one of them.
+/// Reassigns to each table the topic that it used in earlier runs, so that a new table with a
+/// colliding topic name cannot take that topic.
 fn restore_topics(
     output: &mut Output,
     tracker: &Tracker,
@@ -398,15 +421,19 @@ fn restore_topics(
     Ok(())
 }
 
-/// Returns true if a table that was delivered before needs an incremental snapshot job instead of
-/// an initial snapshot. Only a job writes tombstones. Only a job can also omit the begin and end
-/// marks, which would make consumers discard rows whose deletes are skipped.
+/// Returns true if a table that was delivered before must be read again by an incremental snapshot
+/// instead of the initial snapshot.
+///
+/// With per-table topics, deleted keys need tombstones, which only an incremental snapshot writes.
+/// If deletes are skipped, consumers must keep their old rows. The initial snapshot's begin and end
+/// markers would make them discard those rows, and only an incremental snapshot can omit the
+/// markers.
 fn needs_job(settings: &Settings, history: &SchemaHistory, name: &TableName) -> bool {
     (settings.is_per_table || settings.skipped.delete) && history.knows(&name.to_string())
 }
 
-/// Queues the cleanup after starting over. Consumers may hold tables that no longer exist
-/// and, on per-table topics, deleted keys. Only a job writes tombstones.
+/// Queues snapshot jobs that remove stale data from consumers after the connector starts over. The
+/// jobs clear tables that no longer exist, and write tombstones for deleted keys.
 fn sweep_replaced(
     settings: &Settings,
     tracker: &mut Tracker,

@@ -1,4 +1,5 @@
-//! Plans an operator's move of the offset.
+//! Plans an operator's request to move the connector's offset, and reports which changes would be
+//! skipped or delivered again.
 
 use std::cmp::Ordering;
 
@@ -17,7 +18,8 @@ use crate::preflight::start_decision::{Server, Slot};
 use crate::settings::{Adopt, Settings, SnapshotMode};
 use crate::startup::{Connections, forms_unstated};
 
-/// Reads an offset that has a position in the WAL.
+/// Parses an offset. Returns `None` if it is invalid, or if it was stored before the slot was
+/// created and so has no LSN.
 pub(crate) fn positioned(offset: &SourceOffset) -> Option<StoredOffset> {
     StoredOffset::read(offset).ok().filter(|it| it.state != State::Intent)
 }
@@ -115,8 +117,12 @@ fn redelivery(to: &StoredOffset) -> RedeliveryFilter {
     })
 }
 
-/// Plans starting over. If `owner` proves that the slot is this connector's, the new offset has the
-/// state `intent`, so that the next start replaces the slot (rule P3).
+/// Plans an offset reset that makes the connector start over.
+///
+/// `owner` is the current stored offset. If it shows that the replication slot belongs to this
+/// connector, the next start drops and recreates the slot.
+///
+/// See rule P3 in `docs/reference/invariants.md`.
 fn start_over(
     settings: &Settings,
     owner: Option<&StoredOffset>,

@@ -14,8 +14,8 @@ use crate::offset::lsn::Lsn;
 use crate::preflight::start_decision::Slot;
 use crate::settings::Settings;
 
-/// Maximum number of checks while waiting for a slot that is in use, usually by this connector's
-/// previous WAL sender.
+/// The maximum number of times that startup polls a replication slot that is still in use. The slot
+/// is usually held by this connector's previous connection.
 const ACTIVE_TRIES: u32 = 20;
 const ACTIVE_PAUSE: Duration = Duration::from_millis(250);
 
@@ -31,7 +31,7 @@ pub(super) enum Purpose {
     Snapshot,
 }
 
-/// Creates a slot.
+/// Creates a replication slot, and returns the name and LSN of the snapshot that it exports.
 pub(super) async fn create(
     connections: &mut Connections,
     settings: &Settings,
@@ -68,7 +68,6 @@ pub(super) async fn create(
     Err(ConnectorError::again(code::SLOT_WAITS, ErrorKind::Source, what))
 }
 
-/// Drops a slot.
 pub(crate) async fn drop_slot(catalog: &Catalog, slot: &str) -> Result<(), ConnectorError> {
     catalog.statement("dropping the slot", &drop_statement(slot)).await
 }

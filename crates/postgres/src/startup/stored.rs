@@ -14,7 +14,8 @@ use crate::tracking::{StoredRecords, Tracker};
 /// Parses a stored offset.
 ///
 /// # Errors
-/// When the offset is invalid, or is Debezium's while Debezium's value modes are not configured.
+/// When the offset is invalid. Also when Debezium wrote the offset, but the configuration does not
+/// select Debezium's value formats.
 pub(crate) fn read(
     offset: &SourceOffset,
     settings: &Settings,
@@ -32,8 +33,11 @@ pub(crate) fn read(
     })
 }
 
-/// Returns the error for a Debezium offset without configured value modes. Keys in another format
-/// would go to other partitions, so compaction would not replace Debezium's records.
+/// Returns the error for resuming from a Debezium offset without configuring Debezium's key and
+/// value formats.
+///
+/// Keys in a different format would go to different partitions, so compaction would not replace the
+/// records that Debezium wrote.
 pub(crate) fn forms_unstated(offset: &SourceOffset) -> ConnectorError {
     ConnectorError::stop(
         code::FORMS,
@@ -51,7 +55,10 @@ pub(crate) fn forms_unstated(offset: &SourceOffset) -> ConnectorError {
     )
 }
 
-/// Loads the table state that an offset covers. A new state skips the existing signals.
+/// Loads the table state that `offset` refers to from the state topic.
+///
+/// If there is no stored state yet, as at a first start, the requests that are already in the
+/// signals topic are skipped.
 pub(super) async fn tracker(
     settings: &Arc<Settings>,
     store: &dyn TaskStore,

@@ -1,7 +1,8 @@
-//! Decides whether the rows of a relation are delivered, and notes what the stream reveals.
+//! Decides whether a streamed table's rows are delivered. Also records streamed events that the
+//! next catalog check needs, such as `TRUNCATE`.
 //!
-//! pgoutput sends no ancestry, and the current catalog may be newer than the change. The stored
-//! state therefore counts as much as the catalog.
+//! pgoutput does not name a partition's parents, and the current catalog may be newer than the
+//! change. So the decision uses the stored table state as well as the catalog.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -17,8 +18,8 @@ use crate::schema::lineage::{Family, Lineage};
 use crate::schema::partition::Place;
 use crate::schema::relation::RelationFacts;
 
-/// The number of `TRUNCATE` commits remembered for a table. Forgetting an older one only causes an
-/// extra snapshot.
+/// The maximum number of `TRUNCATE` commits that are remembered per table between catalog checks.
+/// If one is forgotten, the table may get an unnecessary snapshot.
 const MARKS: usize = 64;
 
 /// The table whose rows the stream is about to send.
@@ -29,7 +30,8 @@ pub(crate) struct SentRows<'a> {
     pub(crate) name: &'a TableName,
     /// The table's parent and partition bounds at each level of its partition tree.
     pub(crate) places: &'a [Place],
-    /// The table whose name the rows carry: this one, or a partitioned table above it.
+    /// The OID of the table whose name appears in the records: this table, or a partitioned table
+    /// above it.
     pub(crate) output_oid: u32,
     pub(crate) output: &'a TableName,
     pub(crate) is_captured: bool,
@@ -37,7 +39,7 @@ pub(crate) struct SentRows<'a> {
 }
 
 impl Tracker {
-    /// Returns true if the rows that the stream sends under `name` are delivered.
+    /// Returns true if the streamed changes of the table `name` must be delivered.
     pub(crate) fn captures(
         &self,
         name: &TableName,
@@ -73,8 +75,12 @@ impl Tracker {
         true
     }
 
-    /// Returns true if a table's rows must not be delivered: it is a work table, or an exclusion
-    /// names it or a parent that it has, had or may have had (rule R10).
+    /// Returns true if a table's rows must not be delivered because they may be excluded data.
+    ///
+    /// This applies to an excluded table, to any table that may be or have been its child, and to
+    /// the temporary table of an online rebuild tool.
+    ///
+    /// See rule R10 in `docs/reference/invariants.md`.
     fn is_withheld(&self, name: &TableName, relation: &Relation, facts: &RelationFacts) -> bool {
         let (filter, lineage) = (&self.settings.filter, &facts.table.lineage);
         let exists = |oid| facts.rebuilt_table == Some(oid) || self.tables.contains_key(&oid);
@@ -105,9 +111,11 @@ impl Tracker {
         true
     }
 
-    /// Returns the parents with exclusions or masks that a table may have belonged to, judging by
-    /// its columns. Applies only to a table that was dropped, detached or moved to another parent
-    /// before any catalog comparison saw it.
+    /// Returns the parent tables of which `relation` may have been a child, judging by their column
+    /// names. Only parents that have exclusions or masks are considered.
+    ///
+    /// The result is empty unless the table was dropped, detached or moved to another parent before
+    /// any catalog check saw it.
     fn possible_families(
         &self,
         relation: &Relation,
@@ -129,9 +137,11 @@ impl Tracker {
         })
     }
 
-    /// Guesses the parents of a dropped table from the prefixes of its name, such as `orders` for
-    /// `orders_2026`. If no catalog comparison saw the table, its parent may also have been created
-    /// and dropped unseen.
+    /// Guesses the parent of a dropped table from prefixes of its name, such as `orders` for
+    /// `orders_2026`.
+    ///
+    /// The guess is made only for a table that no catalog check has seen. Its parent may also have
+    /// been created and dropped between two checks, in which case the name is the only evidence.
     fn namesakes(&self, relation: &Relation, facts: &RelationFacts) -> Vec<TableName> {
         if facts.exists || self.tables.get(&relation.oid).is_some_and(|it| it.first_seen.is_none())
         {
@@ -145,7 +155,8 @@ impl Tracker {
         names.filter(|name| !is_ordinary(name)).collect()
     }
 
-    /// Returns the tables whose column rules apply to a relation of the stream.
+    /// Returns the current, former and possible parents of a streamed table. Their column
+    /// exclusions and masks also apply to the table.
     pub(crate) fn lineage(&self, relation: &Relation, facts: &RelationFacts) -> Lineage {
         let mut lineage = facts.table.lineage.clone();
         if lineage.oids.is_empty() {
@@ -163,14 +174,15 @@ impl Tracker {
         self.with_former_parents(&lineage)
     }
 
-    /// Returns the tables whose rows carry the name `root`.
+    /// Returns the partitions whose rows are published under the name of the table `root`.
     pub(crate) fn under_root(&self, root: &TableName) -> impl Iterator<Item = &TableState> {
         self.tables
             .values()
             .filter(move |it| it.is_under_root() && it.output.as_ref() == Some(root))
     }
 
-    /// Returns those of the `tables` that have an exclusion or a mask for a column of a relation.
+    /// Returns the names in `tables` for which the configuration excludes or masks a column that
+    /// `relation` also has.
     pub(crate) fn restricting<'a>(
         &self,
         tables: impl Iterator<Item = &'a TableName>,
@@ -181,10 +193,12 @@ impl Tracker {
         tables.filter(|name| rules.restricts(&name.plain(), columns())).cloned().collect()
     }
 
-    /// Returns a captured table of which `relation` may have been a partition.
+    /// Returns a captured partitioned table of which `relation` may have been a partition, judging
+    /// by their column names.
     ///
-    /// A partition has the columns of its parent, apart from some that were added or dropped since.
-    /// An older table with further columns is more likely one that must not be delivered.
+    /// Every column of `relation` must exist in the parent. If `relation` is newer than all known
+    /// tables, it may instead have all of the parent's columns plus extra ones. An older table with
+    /// extra columns is probably unrelated, and must not be delivered.
     fn possible_parent(&self, relation: &Relation) -> Option<&TableName> {
         let names: HashSet<&String> = relation.columns.iter().map(|it| &it.name).collect();
         let mut compared = self.tables().filter(|(_, it)| it.first_seen.is_none());
@@ -200,7 +214,7 @@ impl Tracker {
     }
 
     /// Records that the stream sent rows of a table. Returns true if the table is newly captured,
-    /// or the stored state has another name for its records.
+    /// or if its rows arrived under a different name than the stored one.
     pub(crate) fn note_rows(&mut self, rows: &SentRows<'_>) -> bool {
         let SentRows { oid, output, is_captured, commit, .. } = *rows;
         let published_as = Some(rows.output_oid).filter(|output| *output != oid);
@@ -233,8 +247,10 @@ impl Tracker {
         is_other
     }
 
-    /// Records a `TRUNCATE` of the table `oid`, so that the new data files of the table and its
-    /// partitions are not mistaken for a rewrite.
+    /// Records a streamed `TRUNCATE` of the table `oid`.
+    ///
+    /// `TRUNCATE` gives the table and its partitions new data files. Without this record, the next
+    /// catalog check could mistake the new files for a table rewrite.
     pub(crate) fn note_truncation(&mut self, oid: u32, commit: Commit) {
         let Some(table) = self.tables.get(&oid) else { return };
         let oids: Vec<u32> = match table.is_partitioned {
@@ -254,8 +270,8 @@ impl Tracker {
         }
     }
 
-    /// Records a reason to read a table again (a doubt). The next catalog comparison that sees
-    /// `commit` reports it.
+    /// Records that the table `oid` needs a new snapshot because of `cause`. The first catalog
+    /// check that can see the transaction `commit` acts on it.
     pub(crate) fn note_doubt(&mut self, oid: u32, commit: Option<Commit>, cause: String) {
         let Some(mut state) = self.tables.get(&oid).cloned() else { return };
         let earlier = state.doubt.take().and_then(|doubt| doubt.commit);
@@ -263,9 +279,11 @@ impl Tracker {
         self.set_table(oid, Some(state));
     }
 
-    /// Records that consumers have removed all rows under a table name, whose latest description is
-    /// `newest`. If the stream has meanwhile delivered another table under that name, that table
-    /// must be read again.
+    /// Records that consumers were told to remove all rows stored under a dropped or renamed
+    /// table's name. `newest` is the latest schema version with that name.
+    ///
+    /// If another table now uses the name, its rows are removed too. That table is therefore marked
+    /// for a new snapshot.
     pub(crate) fn note_emptied(&mut self, newest: &TableDescription) {
         let oid = self.header.id_prefix.oid(newest.identity.id.as_deref());
         let is_delivered = |oid: &u32| self.tables.get(oid).is_some_and(|it| !it.is_under_root());
@@ -274,13 +292,14 @@ impl Tracker {
         }
     }
 
-    /// Returns true if any table has a reason to be read again that no catalog comparison has
-    /// reported yet.
+    /// Returns true if any table is marked for a new snapshot and no catalog check has acted on
+    /// that mark yet.
     pub(crate) fn has_doubts(&self) -> bool {
         self.tables.values().any(|state| state.doubt.is_some())
     }
 
-    /// Notes an enum label in a table's change, so that the next comparison can verify it.
+    /// Records that a streamed row of the table `oid` used an enum label, so that the next catalog
+    /// check can detect whether the label was renamed.
     pub(crate) fn note_label(&mut self, oid: u32, label: UsedLabel) {
         let Some(mut state) = self.tables.get(&oid).cloned() else { return };
         let is_same =

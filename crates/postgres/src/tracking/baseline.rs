@@ -1,4 +1,5 @@
-//! Sets up the state at a start: for new tables, and from a version 1 offset.
+//! Initializes the table state at startup, both for newly captured tables and when upgrading from a
+//! version 1 offset.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,13 +12,13 @@ use crate::name::TableName;
 use crate::offset::State;
 use crate::preflight::publication_gone;
 
-/// The placeholder in a table's `paths` when the publication is known to have stopped covering the
-/// table for a time.
+/// A marker in `TableState::paths` which means that the table was temporarily missing from the
+/// publication.
 const INTERRUPTED: &str = "interrupted";
 
 impl Tracker {
-    /// Stores the tables of `inventory` as the initial state, with which later inventories are
-    /// compared.
+    /// Stores the captured tables in `inventory` as the initial table state. Later catalog checks
+    /// are compared with this state to detect changes.
     pub(crate) fn take_baseline(&mut self, inventory: &Inventory, empty: &HashSet<u32>) {
         for table in inventory.captured() {
             self.track(inventory, table, empty);
@@ -48,9 +49,10 @@ impl Tracker {
         }
     }
 
-    /// Records the initial table state for an offset that has none, such as a version 1 offset.
-    /// Changes that the offset reveals are left for the first comparison to find. `is_described`
-    /// reports whether a table has delivered records.
+    /// Creates the table state for an offset that has none, such as an offset in format version 1.
+    ///
+    /// Differences between the offset and the catalog are reported later, by the first catalog
+    /// check. `is_described` must return true for a table whose records were already delivered.
     pub(crate) fn migrate(
         &mut self,
         inventory: &Inventory,
@@ -96,9 +98,10 @@ impl Tracker {
         }
     }
 
-    /// Removes the state of the tables that a changed configuration excludes. Their changes are
-    /// skipped from now on, so they need a snapshot if they are captured again, even before the
-    /// next comparison.
+    /// Removes the stored state of the tables that a changed configuration no longer captures.
+    ///
+    /// Their changes are skipped from now on. Removing the state immediately ensures that such a
+    /// table gets a new snapshot if it is captured again, even before the next catalog check.
     pub(crate) fn forget_excluded(&mut self) {
         if self.header.fingerprint == self.settings.fingerprint {
             return;
@@ -112,8 +115,11 @@ impl Tracker {
         self.forget_unused_names();
     }
 
-    /// Returns true if the last run delivered a table that the same configuration now leaves out.
-    /// Release 0.2.0 delivered work tables and the partitions of excluded tables.
+    /// Returns true if a table that the last run delivered is no longer captured, although the
+    /// configuration is unchanged.
+    ///
+    /// This can happen after an upgrade. Highwater 0.2.0 delivered the partitions of excluded
+    /// tables, and the temporary tables of online rebuild tools.
     pub(crate) fn has_lost_tables(&self, inventory: &Inventory) -> bool {
         let is_lost = |(oid, table): (u32, &TableState)| {
             table.first_seen.is_none()
@@ -123,14 +129,17 @@ impl Tracker {
         self.header.fingerprint == self.settings.fingerprint && self.tables().any(is_lost)
     }
 
-    /// Queues the snapshot that precedes a table's changes.
+    /// Marks a table as waiting for its initial snapshot, which is read before the table's changes
+    /// are streamed.
     pub(crate) fn queue_first(&mut self, name: &TableName) {
         self.change_snapshots(name, |it| it.first = Some(FirstSnapshot::default()));
     }
 
-    /// Returns the newly captured tables: those that this start has `published`, and those that a
-    /// changed configuration selects. No change of theirs was delivered, so they can be read before
-    /// streaming resumes.
+    /// Returns the tables that become captured at this start. Either the configuration has changed,
+    /// or their OIDs are in `published`, the tables just added to the publication.
+    ///
+    /// None of their changes have been delivered yet, so they can be read in an initial snapshot
+    /// before streaming begins.
     pub(crate) fn joining(
         &self,
         inventory: &Inventory,
@@ -169,10 +178,10 @@ impl Tracker {
         }
     }
 
-    /// Checks that the publication is the one that the offset was read through.
+    /// Checks that the publication has the same OID as when the offset was stored.
     ///
     /// # Errors
-    /// When it was dropped and created again.
+    /// When the publication was dropped and recreated.
     pub(crate) fn check_publication(&self, inventory: &Inventory) -> Result<(), ConnectorError> {
         let stored = match self.offset.listed_rows() {
             Some(mut rows) => rows.remove(""),

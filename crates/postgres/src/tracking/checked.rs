@@ -1,4 +1,5 @@
-//! The columns of a table as a catalog check sees them, with their ids.
+//! Converts a table's columns, as read from the catalog, to the form that stored table schemas use,
+//! including column ids.
 
 use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::At;
@@ -10,13 +11,15 @@ use crate::schema::column_type::{ColumnFacts, json_type, type_id};
 use crate::schema::identity::{column_id, unproven_id};
 use crate::schema::table_schema::TableFacts;
 
-/// The published columns of a table in an inventory.
+/// The published columns of a table, as read from the catalog, with their column ids.
 #[derive(Debug)]
 pub(crate) struct CheckedColumns {
     pub(crate) columns: Vec<Column>,
-    /// The id of each column, with the columns that it is computed from.
+    /// The id of each column. For a generated column, also the ids of the columns from which it is
+    /// computed.
     pub(crate) origins: Vec<ColumnName>,
-    /// The numbers of the dropped columns of the table's root.
+    /// The numbers (`attnum`) of the table's dropped columns. For a partition, these are the
+    /// dropped columns of the topmost partitioned table.
     pub(crate) dropped: Vec<i16>,
 }
 
@@ -54,8 +57,8 @@ impl CheckedColumns {
         }
     }
 
-    /// Returns a description, without ids, of the table's published columns that also appear in
-    /// `state`. The columns have their names from `state`.
+    /// Builds a table schema, without ids, from the published columns that also appear in `state`.
+    /// The column names are taken from `state`.
     pub(crate) fn as_stored(
         inventory: &Inventory,
         table: &Table,
@@ -70,14 +73,16 @@ impl CheckedColumns {
         TableDescription { table: state.name.to_string(), columns, ..TableDescription::default() }
     }
 
-    /// Returns true if a description has these columns.
+    /// Returns true if the stored schema `description` has the same column ids, names, types and
+    /// key as these columns.
     pub(crate) fn equal(&self, description: &TableDescription) -> bool {
         let [own, described] = [&self.columns, &description.columns]
             .map(|columns| columns.iter().map(|it| (&it.id, &it.name, &it.type_id, it.key)));
         own.eq(described)
     }
 
-    /// Returns the catalog facts from which a description's JSON types and key are derived.
+    /// Returns the table's key and column types in the form needed to build a schema version. The
+    /// types are included only if Debezium's value formats are in use (`has_modes`).
     pub(crate) fn facts(&self, table: &Table, has_modes: bool) -> TableFacts {
         let column = |column: &Attribute| {
             let facts = ColumnFacts {
@@ -97,10 +102,11 @@ impl CheckedColumns {
     }
 }
 
-/// Sets the column ids of a description that Highwater 0.2.0 stored. That release kept each
-/// column's number and names in the table state, which may be older or newer than the description.
+/// Assigns ids to the columns of a table schema that Highwater 0.2.0 stored without ids.
 ///
-/// Returns a column that has no number, if it may live on under another name.
+/// The ids are derived from the column numbers in `state`, which may be older or newer than the
+/// schema. If a column's number cannot be found and the column may have been renamed, its name is
+/// returned.
 pub(crate) fn number_released(
     columns: &mut [ColumnName],
     oid: u32,

@@ -1,8 +1,10 @@
-//! Compares the stored state with a new inventory, and finds changes without row events.
+//! Compares the stored table state with the current catalog, to detect table changes that produce
+//! no row events, such as a rewrite by `ALTER TABLE`.
 //!
-//! A comparison is applied when the stream has passed every commit that the inventory contains. The
-//! marks that the stream left since the last one then tell a `TRUNCATE` from a rewrite, and reveal
-//! names that came and went in between.
+//! The comparison waits until the replication stream has delivered every transaction that the
+//! catalog query could see. It can then use the events streamed since the previous comparison. A
+//! streamed `TRUNCATE` explains a new data file, and the streamed table names reveal renames that
+//! were already undone.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -21,33 +23,38 @@ use crate::preflight::unpublished;
 use crate::schema::lineage::Families;
 use crate::settings::ChangeHandling;
 
-/// The cause for a table that the publication did not cover in the same way all the time.
+/// The message that explains why a table needs a new snapshot after it temporarily left the
+/// publication, or after its row filter or column list changed.
 const UNPUBLISHED: &str =
     "was unlogged or outside the publication for a while, or its row filter or column list changed";
 
-/// One reading of the catalog's tables, with the results of probing the tables whose data files
-/// changed.
+/// The result of one catalog check: the table definitions, and the results of querying the tables
+/// that are new or have a new data file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) inventory: Inventory,
-    /// The WAL position that the stream must reach before the survey is applied. Every commit in
-    /// the inventory precedes it.
+    /// The WAL position that the replication stream must reach before this result is compared with
+    /// the stored state.
+    ///
+    /// Every transaction that the catalog query could see committed before this position.
     pub(crate) barrier: Lsn,
-    /// The tables with a new data file that still have a row from before the last comparison. Their
-    /// values were not rewritten.
+    /// The OIDs of the tables that have a new data file but unchanged values, as after `VACUUM
+    /// FULL`. Each still has a row written before the previous catalog check.
     pub(crate) preserved: HashSet<u32>,
-    /// The empty tables among those that are new, or have a new data file or parent.
+    /// The OIDs of the tables that were found to be empty. Only new tables, and tables with a new
+    /// data file or parent, are examined.
     pub(crate) empty: HashSet<u32>,
-    /// The new partitions that have no row from before they were attached.
+    /// The new partitions that were found to have no rows from before they were attached, by OID.
     pub(crate) attached: HashMap<u32, AttachedRows>,
-    /// The number of barriers that had been requested when the survey began.
+    /// The number of catch-up requests (barriers) that had been received when this catalog check
+    /// began.
     pub(crate) barriers: u64,
     /// Whether a new table still waits to be added to the publication.
     pub(crate) has_unpublished: bool,
 }
 
-/// The part of the stored state that decides which tables a read of the catalog treats as captured,
-/// and which it probes for rewrites.
+/// The stored table state that a catalog check needs in order to select the captured tables and to
+/// detect rewritten ones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
     pub(crate) horizon: Horizon,
@@ -55,16 +62,17 @@ pub(crate) struct Files {
     pub(crate) families: Families,
 }
 
-/// A table's data file as of the last comparison.
+/// A table's data file and partition attachment, as recorded by the previous catalog check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct KnownFile {
-    /// Zero if only the stream has shown the table.
+    /// The file number of the table's data file. Zero if no catalog check has seen the table yet.
     pub(crate) file: u32,
     /// The transaction that attached the table, if it is a partition.
     pub(crate) attached_by: Option<u32>,
 }
 
-/// A change to the rows under a table name that the stream did not report as row events.
+/// A change to a table's contents that the replication stream did not report as row events, such as
+/// a rewrite or a dropped partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Drift {
     pub(crate) name: TableName,
@@ -76,26 +84,28 @@ pub(crate) struct Drift {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DriftKind {
-    /// Consumers' copies are wrong.
+    /// The table's rows changed without row events, so the consumers' data is out of date.
     Changed,
-    /// The table was not captured before.
+    /// The table is newly captured, so consumers do not have its existing rows.
     Added,
-    /// The table was not captured before, and the user may not read it.
+    /// The table is newly captured, but the database user lacks the privileges to read its existing
+    /// rows.
     Unreadable,
     /// A table other than a partition was dropped or renamed.
     Removed,
 }
 
-/// The result of a comparison.
+/// The result of comparing the stored table state with the catalog: the new state, and the table
+/// changes that were detected.
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
     pub(super) tables: BTreeMap<u32, TableState>,
     pub(crate) drifts: Vec<Drift>,
-    /// The names under which the stream may have omitted changes, each with the cause.
+    /// The tables for which the stream may have omitted changes, each with the cause.
     pub(crate) omissions: BTreeMap<TableName, String>,
 }
 
-/// The state of one comparison.
+/// The working state while the stored table state is compared with the result of one catalog check.
 pub(super) struct Comparer<'a> {
     pub(super) tracker: &'a Tracker,
     pub(super) survey: &'a Survey,
@@ -103,7 +113,7 @@ pub(super) struct Comparer<'a> {
     pub(super) named: HashMap<&'a TableName, &'a Table>,
     /// The captured tables that the connector cannot publish.
     blocked: HashSet<u32>,
-    /// The names of the tables that had a state.
+    /// The names of the tables that were already in the stored state.
     known: HashSet<&'a TableName>,
     pub(super) result: Comparison,
 }
@@ -122,10 +132,12 @@ impl Tracker {
         }
     }
 
-    /// Compares the state with a survey, without changing it.
+    /// Compares the stored table state with the result of a catalog check, and returns the
+    /// differences. Does not modify the stored state.
     ///
     /// # Errors
-    /// When a table changed and the settings ask for a stop, or a table left the publication.
+    /// When a table changed and `table.change.handling.mode` is `fail`, or when a captured table
+    /// was removed from the publication.
     pub(crate) fn compare(&self, survey: &Survey) -> Result<Comparison, ConnectorError> {
         let inventory = &survey.inventory;
         self.check_publication(inventory)?;
@@ -170,8 +182,10 @@ impl Tracker {
 }
 
 impl Comparer<'_> {
-    /// Reports all tables if the publication was altered. A change of the owner alone is harmless;
-    /// any other new row version may hide omitted changes.
+    /// Reports every table as changed if the publication was altered since the previous catalog
+    /// check, because the server may have omitted changes in the meantime.
+    ///
+    /// A change of only the publication's owner is ignored.
     fn publication(&mut self) {
         let inventory = &self.survey.inventory;
         let (old, new) = (&self.tracker.header.publication, PublicationState::of(inventory));
@@ -242,9 +256,12 @@ impl Comparer<'_> {
         Ok(())
     }
 
-    /// Copies to `new` the `TRUNCATE` events and temporary published names that are newer than the
-    /// inventory. Reports a drift for each older name under which the table's rows were temporarily
-    /// published.
+    /// Copies from `old` to `new` the streamed events that are newer than this catalog check, so
+    /// that the next check can use them.
+    ///
+    /// These are `TRUNCATE` events, and other table names under which rows were streamed. If such a
+    /// name was used before this check and is not the current name, it is reported as a change
+    /// instead.
     fn carry_over(&mut self, old: &TableState, new: &mut TableState) -> Result<(), ConnectorError> {
         let visibility = &self.survey.inventory.visibility;
         // Only the stream would show a first row, so the table must have stayed published.
@@ -279,8 +296,8 @@ impl Comparer<'_> {
         Ok(())
     }
 
-    /// Returns the reason that a table's rows may have changed without row events, if there is one.
-    /// Applies to a table that is still delivered under the same name.
+    /// Compares a table's `old` and `new` state, and returns the reason that its rows may have
+    /// changed without row events. Returns `None` if nothing indicates such a change.
     fn changed(&self, table: &Table, old: &TableState, new: &TableState) -> Option<String> {
         let is_merged = new.is_under_root() || self.tracker.settings.follows_ids;
         let is_moved = is_merged && !old.has_same_attachments(new);
@@ -306,7 +323,11 @@ impl Comparer<'_> {
         Some(cause.to_owned())
     }
 
-    /// Handles a table whose rows are now delivered under a new name, or for the first time.
+    /// Reports that a table's existing rows must be read, because the table is newly captured or
+    /// its records now carry a different table name.
+    ///
+    /// Reports nothing if consumers already have all its rows, as for a new table that was streamed
+    /// from its creation.
     fn gain(&mut self, table: &Table, is_new: bool, new: &TableState, doubt: Option<String>) {
         let inventory = &self.survey.inventory;
         let Some(output) = inventory.output_of(table) else { return };
@@ -350,7 +371,10 @@ impl Comparer<'_> {
         self.report_table(table, reason, kind);
     }
 
-    /// Reports the rows of one table, which may be a partition that is published under its root.
+    /// Adds to the result that a table changed without row events.
+    ///
+    /// If the table is a partition that is published under a parent's name, the change is reported
+    /// under that name. Where possible, only the partition is read again.
     pub(super) fn report_table(&mut self, table: &Table, reason: String, kind: DriftKind) {
         let Some(output) = self.survey.inventory.output_of(table) else { return };
         // Without a key, rows that were streamed since the attachment would be delivered twice.
@@ -367,7 +391,8 @@ impl Comparer<'_> {
         self.report(name, Scope::Whole, reason, kind);
     }
 
-    /// Returns true if the stream has delivered every row that a new table ever had.
+    /// Returns true if a new table has been published since it was created or attached empty, so
+    /// that the stream has delivered all its rows.
     fn is_covered_since_creation(&self, table: &Table) -> bool {
         let Comparer { tracker, survey: Survey { inventory, .. }, .. } = self;
         // The parent, the schema or the whole database must have been covered all the time.
@@ -392,8 +417,8 @@ impl Comparer<'_> {
             && is_covered
     }
 
-    /// Returns true if the publication entry that covers a table existed before the last
-    /// comparison.
+    /// Returns true if the publication entry that includes a table, such as an entry for its parent
+    /// or its schema, already existed at the previous catalog check.
     fn has_old_path(&self, table: &Table) -> bool {
         let (then, now) =
             (self.tracker.horizon.unwrap_or_default(), self.survey.inventory.visibility.horizon);
@@ -404,7 +429,8 @@ impl Comparer<'_> {
         table.published.as_ref().is_some_and(|it| it.paths.iter().any(is_old))
     }
 
-    /// Handles a table that is no longer captured.
+    /// Reports the changes for a table that is in the stored state but is no longer captured, for
+    /// example because it was dropped or detached.
     fn gone(&mut self, oid: u32, old: &TableState) -> Result<(), ConnectorError> {
         let visibility = &self.survey.inventory.visibility;
         let mut marks =
@@ -438,7 +464,8 @@ impl Comparer<'_> {
         )
     }
 
-    /// Handles a table whose rows are no longer delivered under their previous name.
+    /// Reports that consumers may have stale rows under the name that a table's records used to
+    /// carry. Called when the table was dropped, renamed, attached or detached.
     fn leave(&mut self, old: &TableState, new: Option<&TableState>) -> Result<(), ConnectorError> {
         let Some(output) = &old.output else { return Ok(()) };
         let is_partition =
@@ -462,8 +489,11 @@ impl Comparer<'_> {
         self.lose(output, format!("{} {cause}", old.name), kind)
     }
 
-    /// Reports that consumers may have rows under `name` that the source no longer has. `kind` is
-    /// used if no captured table has that name any more.
+    /// Reports that consumers may have rows under the table name `name` that no longer exist in the
+    /// source.
+    ///
+    /// If a captured table is still delivered under that name, it is reported as changed. Otherwise
+    /// the name is reported as empty, with the given `kind`.
     fn lose(
         &mut self,
         name: &TableName,
@@ -491,8 +521,9 @@ impl Comparer<'_> {
         Ok(())
     }
 
-    /// Handles a table that was captured and cannot be published. Returns an error that stops the
-    /// task, unless the settings ask only for a warning.
+    /// Fails if a captured table is missing from the publication and the connector cannot add it.
+    ///
+    /// With `table.change.handling.mode=warn`, reports the table as changed instead of failing.
     fn unpublished(&mut self, table: &Table, what: String) -> Result<(), ConnectorError> {
         let settings = &self.tracker.settings;
         if !self.blocked.contains(&table.oid) {

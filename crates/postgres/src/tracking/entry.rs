@@ -1,4 +1,5 @@
-//! The entries of the state topic.
+//! The keys and values of the records in the state topic, where the connector stores its per-table
+//! state.
 
 use highwater_cdc::source::{Ending, Outcome, TableJobs};
 use highwater_cdc::task::journal;
@@ -8,7 +9,7 @@ use super::job::{Job, JobCursor, Scope};
 use super::state::{Header, Snapshots, TableState};
 use crate::name::TableName;
 
-/// The identity of an entry.
+/// The key of an entry in the state topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum EntryId {
     Header,
@@ -16,7 +17,7 @@ pub(crate) enum EntryId {
     Snapshots(TableName),
 }
 
-/// An entry's new value. `None` removes it.
+/// The value of a record in the state topic. A `None` inside a variant deletes that table's entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Entry {
@@ -37,7 +38,7 @@ impl journal::Entry for Entry {
     }
 }
 
-/// The stored form of a name's snapshots and jobs.
+/// The snapshot progress and snapshot jobs of one table, as stored in the state topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredSnapshots {
@@ -57,7 +58,10 @@ struct StoredJob {
     rows: u64,
 }
 
-/// The result of a table's last job. A stale table without a job is stored as completed.
+/// The stored result of a table's last snapshot job.
+///
+/// A table can be stale without any job having run. It is then stored as a completed job, with the
+/// cause in `stale`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredOutcome {
@@ -69,7 +73,7 @@ struct StoredOutcome {
 }
 
 impl StoredSnapshots {
-    /// Returns `None` if a name has nothing to store.
+    /// Builds the stored snapshot state of a table. Returns `None` if there is nothing to store.
     pub(super) fn new(
         snapshots: Option<&Snapshots>,
         jobs: Option<&TableJobs<JobCursor>>,

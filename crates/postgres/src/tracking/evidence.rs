@@ -1,7 +1,10 @@
-//! Gives ids to the columns of a Relation message (rule R9).
+//! Determines the stable ids of the columns in a Relation message.
 //!
-//! The message has only names. The last catalog check, the previous description and the present
-//! catalog together decide which numbers its columns can have.
+//! A column id is based on the column's number (`attnum`), but the message has only column names.
+//! The possible numbers are narrowed down using the last catalog check, the table's previous schema
+//! version and the current catalog.
+//!
+//! See rule R9 in `docs/reference/invariants.md`.
 
 use highwater_cdc::columns::ColumnName;
 use highwater_cdc::schema::At;
@@ -18,8 +21,8 @@ use crate::schema::table_schema::CatalogColumn;
 #[derive(Debug)]
 pub(crate) struct Identified {
     pub(crate) columns: Vec<ColumnName>,
-    /// The numbers (`attnum`), in the partition tree's root, of the columns that are known to be
-    /// dropped.
+    /// The numbers (`attnum`) of the columns that are known to be dropped. For a partition, these
+    /// are the numbers in the topmost partitioned table.
     pub(crate) dropped: Vec<i16>,
     /// The name of the first column that could not be matched with certainty to a catalog column.
     pub(crate) unproven: Option<String>,
@@ -29,26 +32,30 @@ pub(crate) struct Identified {
 /// catalog's column numbers.
 pub(crate) struct Evidence<'a> {
     pub(crate) relation: &'a Relation,
-    /// The catalog, which is at least as new as the message.
+    /// The table's current catalog data, which may be newer than the Relation message.
     pub(crate) facts: &'a RelationFacts,
-    /// The root of the table's partition tree, or the table itself.
+    /// The OID of the topmost partitioned table above this table, or the table's own OID if it is
+    /// not a partition.
     pub(crate) root: u32,
-    /// The table as of the last catalog check, which is older than the message.
+    /// The table's state at the last catalog check, which is older than the Relation message.
     pub(crate) checked: Option<&'a TableState>,
-    /// The description that consumers last received.
+    /// The table's schema version that consumers last received.
     pub(crate) previous: Option<&'a TableDescription>,
     /// Whether every column id in `previous` is certain rather than guessed.
     pub(crate) is_previous_proved: bool,
-    /// Whether the catalog's key is older than the last check, and is the replica identity.
+    /// Whether the table's key is its replica identity and has not changed since the last catalog
+    /// check.
     pub(crate) is_key_settled: bool,
     pub(crate) has_column_rules: bool,
     pub(crate) at: At<'a>,
 }
 
-/// The assumptions under which columns are matched, from the strongest to the weakest.
+/// An assumption that is made when matching a Relation message's columns to catalog columns. The
+/// variants are tried in order, from the strictest to the loosest.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Assumption {
-    /// The publication has the same columns as before.
+    /// The set of published columns has not changed, except for columns that were added to or
+    /// dropped from the table.
     SamePublication,
     /// Any column may have joined or left the publication.
     AnyPublication,
@@ -113,7 +120,8 @@ impl Evidence<'_> {
         }
     }
 
-    /// Returns the number (`attnum`) that a column has in the root of the table's partition tree.
+    /// Returns the number (`attnum`) that a column has in the topmost partitioned table above its
+    /// table, if known.
     fn root_number(&self, column: &CatalogColumn) -> Option<i16> {
         let checked = self.checked.filter(|state| state.root(self.relation.oid) == self.root);
         let stored = || checked?.column(column.number).map(|stored| stored.number_in_root());
@@ -183,7 +191,8 @@ impl Evidence<'_> {
         }
     }
 
-    /// Chooses an id for a message column that could be any of the `possible` catalog columns.
+    /// Chooses an id for the column `name` of a Relation message when its number is uncertain.
+    /// `possible` lists the catalog columns that it could be.
     fn guessed_id(&self, name: &str, possible: &[&CatalogColumn]) -> String {
         let previous = self.previous.iter().flat_map(|previous| &previous.columns);
         let earlier = previous.filter(|column| column.name == name).find_map(|it| it.id.clone());
@@ -204,10 +213,12 @@ impl Evidence<'_> {
         repeated.unwrap_or_else(|| unproven_id(self.root, name, self.at))
     }
 
-    /// Assigns column ids from the previous description when the catalog has no matching table.
-    /// Such a table was dropped or will be read again, so a wrong guess leaves no wrong values.
-    /// Each uncertain column lists every id that it may have had, so that exclusions and masks
-    /// still apply.
+    /// Assigns column ids from the table's previous schema version. Used when the Relation message
+    /// cannot be matched to the current catalog.
+    ///
+    /// The table was then dropped, or will get a new snapshot, so a wrong guess does no lasting
+    /// harm. Each uncertain column lists all its possible ids, so that exclusions and masks still
+    /// apply.
     fn without_catalog(&self) -> Identified {
         let before = self.previous.map_or(&[][..], |previous| &previous.columns);
         let now = &self.relation.columns;

@@ -1,4 +1,10 @@
-//! Remembers the tables that are or were below a parent that an exclusion or a mask names (rule R10).
+//! Remembers the current and former children of parent tables that are excluded, or that have
+//! excluded or masked columns.
+//!
+//! The parent's exclusions and masks must still apply to a partition after it is detached or
+//! dropped.
+//!
+//! See rule R10 in `docs/reference/invariants.md`.
 
 use std::collections::HashSet;
 
@@ -17,8 +23,11 @@ fn is_restricted(settings: &Settings, name: &TableName, columns: &[String]) -> b
 }
 
 impl Files {
-    /// Gives an inventory the remembered parents that have exclusions or masks (families), extended
-    /// by the parents and children that the inventory shows.
+    /// Sets `inventory.families`: the children of each parent table that is excluded, or that has
+    /// excluded or masked columns.
+    ///
+    /// The result has the children that are now in the catalog, and the former children that the
+    /// connector remembers.
     pub(crate) fn recall(&self, inventory: &mut Inventory, settings: &Settings) {
         let mut families = self.families.clone();
         let tables = || inventory.tables.values();
@@ -61,7 +70,8 @@ impl Files {
         inventory.set_families(families, &settings.filter);
     }
 
-    /// Returns true if a new table may have had a parent that no comparison has seen.
+    /// Returns true if a newly seen table may have been detached from a parent before any catalog
+    /// check saw it.
     fn may_be_detached(&self, table: &Table) -> bool {
         let is_known =
             self.by_table.get(&table.oid).is_some_and(|known| known.file != 0 || table.partitioned);
@@ -81,8 +91,10 @@ impl Tracker {
         &self.families
     }
 
-    /// Updates the remembered children of parents with exclusions or masks from the inventory read
-    /// at startup. No child is forgotten, because the stream may still have its changes.
+    /// Updates the remembered children of parent tables that have exclusions or masks, using the
+    /// catalog data read at startup.
+    ///
+    /// Children that no longer exist are kept, because the stream may still send their changes.
     pub(crate) fn recall(&mut self, inventory: &mut Inventory) {
         let mut files = self.files();
         // The rule may be newer than the last comparison, or release 0.2.0 may have stored the state.
@@ -98,8 +110,11 @@ impl Tracker {
         self.set_families(&inventory.families);
     }
 
-    /// Stores the parents that have exclusions or masks, with their children, once the stream has
-    /// passed the inventory. Tables that no longer exist are dropped from them.
+    /// Stores the children of parent tables that have exclusions or masks, and forgets the children
+    /// that no longer exist.
+    ///
+    /// Call this only after the stream has reached the position at which `inventory` was read, so
+    /// that no changes of a forgotten table can follow.
     pub(super) fn keep_families(&mut self, inventory: &Inventory) {
         let mut families = inventory.families.clone();
         families.0.retain(|name, family| {
@@ -117,7 +132,8 @@ impl Tracker {
         }
     }
 
-    /// Adds the remembered parents of a table, and of the tables above it, to a lineage.
+    /// Returns a copy of `lineage` that also lists the remembered former parents of the table and
+    /// of its ancestors, so that their exclusions and masks apply.
     pub(crate) fn with_former_parents(&self, lineage: &Lineage) -> Lineage {
         let mut lineage = lineage.clone();
         if self.families.0.is_empty() {

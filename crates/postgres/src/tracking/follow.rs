@@ -1,7 +1,8 @@
-//! The comparison for consumers that follow ids (`consumers.follow.ids`).
+//! Decides which table changes need no new snapshot when consumers identify tables by id
+//! (`consumers.follow.ids`).
 //!
-//! Such consumers apply a table's rename from its `ddl` record. They keep all partitions of a table
-//! together, and remove the rows of a partition that leaves by its bounds.
+//! Such consumers apply a rename from its `ddl` record. They merge all partitions into one table,
+//! and use a removed partition's bounds to delete its rows.
 
 use std::collections::HashSet;
 
@@ -17,8 +18,11 @@ use crate::schema::partition::Place;
 const OVERLAPS: &str = "may have rows within the bounds of a removed partition";
 
 impl Tracker {
-    /// Marks the partitions of `root` to be read again. Called when the stream shows a schema
-    /// change of a dropped partition, whose columns the catalog can no longer identify.
+    /// Marks all partitions of the table `root` for a new snapshot, if `consumers.follow.ids` is
+    /// set.
+    ///
+    /// Called when the stream shows a schema change in a partition that has since been dropped. The
+    /// ids of its columns can only be guessed, and consumers apply that guess to all partitions.
     pub(crate) fn doubt_partitions(&mut self, root: u32, commit: Commit) {
         let follows_ids = self.settings.follows_ids;
         let is_below = |(oid, state): &(u32, &TableState)| {
@@ -31,9 +35,11 @@ impl Tracker {
         }
     }
 
-    /// Returns true if consumers can apply a table's rename to `name` at the position `at` without
-    /// a new snapshot. Snapshots are tracked by table name, so neither the old nor the new name may
-    /// have an unfinished one.
+    /// Returns true if consumers can handle a table's rename to `name` at the LSN `at` without a
+    /// new snapshot.
+    ///
+    /// This requires `consumers.follow.ids`. Snapshot progress is stored by table name, so there
+    /// must also be no unfinished snapshot under the old or the new name.
     pub(super) fn can_follow(&self, old: &TableState, name: &TableName, at: Lsn) -> bool {
         let is_passed = |first: &FirstSnapshot| {
             first.is_done() && first.ranges.iter().all(|range| range.point <= at)
@@ -53,8 +59,8 @@ impl Tracker {
 }
 
 impl Comparer<'_> {
-    /// Returns true if the name under which a table's rows are delivered has changed by a rename,
-    /// and consumers can apply that rename without a new snapshot.
+    /// Returns true if the table name in a table's records has changed because of a rename, and
+    /// consumers can handle the rename without a new snapshot.
     pub(super) fn is_followed(&self, table: &Table) -> bool {
         let output = self.survey.inventory.output_of(table);
         let (Some(old), Some(output)) = (self.tracker.checked(table.oid), output) else {
@@ -65,9 +71,11 @@ impl Comparer<'_> {
             && self.tracker.can_follow(old, &output.name, self.survey.barrier)
     }
 
-    /// Handles a table whose rows are no longer delivered under their previous name. Returns true
-    /// if nothing more is needed: its `ddl` record is enough for consumers, or its root was
-    /// reported for a new snapshot.
+    /// Handles a renamed, detached or dropped table when consumers identify tables by id
+    /// (`consumers.follow.ids`).
+    ///
+    /// Returns true if the caller has nothing more to report. Either a `ddl` record is enough for
+    /// consumers, or this function has requested a new snapshot of the partitioned table.
     pub(super) fn leaves_by_id(&mut self, old: &TableState, new: Option<&TableState>) -> bool {
         let (settings, inventory) = (&self.tracker.settings, &self.survey.inventory);
         if !settings.follows_ids {
@@ -94,9 +102,11 @@ impl Comparer<'_> {
         true
     }
 
-    /// Reports for a new snapshot the partitions that may have received rows within the bounds of a
-    /// dropped or detached partition. Consumers delete by those bounds, so they remove such rows
-    /// too.
+    /// Requests a new snapshot of each partition that may have taken over the key range of a
+    /// dropped or detached partition.
+    ///
+    /// Consumers delete all rows within the removed partition's bounds, including rows that now
+    /// belong to another partition.
     pub(super) fn refill_vacated_bounds(&mut self) {
         let (tracker, inventory) = (self.tracker, &self.survey.inventory);
         if !tracker.settings.follows_ids {

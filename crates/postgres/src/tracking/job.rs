@@ -1,4 +1,5 @@
-//! The part of a snapshot job that is particular to PostgreSQL. Its JSON is a stored format.
+//! The PostgreSQL-specific scope and progress of an incremental snapshot job. These types are
+//! persisted as JSON, so changes to them must stay compatible.
 
 use highwater_cdc::source::{self, Cursor};
 use highwater_connector::Generation;
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::offset::lsn::Lsn;
 use crate::schema::key_order::Key;
 
-/// A snapshot that runs while changes flow.
+/// An incremental snapshot of one table, which runs while changes continue to be streamed.
 pub(crate) type Job = source::Job<JobCursor>;
 
 /// The rows that a [`Job`] reads.
@@ -17,18 +18,20 @@ pub(crate) enum Scope {
     /// All rows, between `SNAPSHOT_BEGIN` and `SNAPSHOT_END`.
     #[default]
     Whole,
-    /// Only the begin and end marks, because the name no longer refers to a captured table.
+    /// No rows. The job writes only the `SNAPSHOT_BEGIN` and `SNAPSHOT_END` markers, so that
+    /// consumers delete their rows of a table that is no longer captured.
     Empty,
     /// The rows of one partition.
     Partition(u32),
     /// The rows that meet an SQL condition.
     Where(String),
-    /// Only the rows in [`Job::repair`].
+    /// Only the rows whose keys are in [`JobCursor::repair`]. These rows were delivered without
+    /// their TOASTed values.
     Repair,
 }
 
 impl Scope {
-    /// Returns true if the snapshot replaces everything that consumers have of the table.
+    /// Returns true if the snapshot replaces all rows that consumers have for the table.
     pub(crate) const fn replaces(&self) -> bool {
         matches!(self, Self::Whole | Self::Empty)
     }
@@ -39,7 +42,8 @@ impl Scope {
 #[serde(default)]
 pub(crate) struct JobCursor {
     pub(crate) scope: Scope,
-    /// The position and generation at which the job began.
+    /// The LSN at which the job began, and the connector's generation (the id of its run of
+    /// records) at that time. `None` until the job begins.
     pub(crate) begun: Option<(Lsn, Generation)>,
     /// Whether consumers had rows of the table when the job first began.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,10 +52,12 @@ pub(crate) struct JobCursor {
     pub(crate) after: Option<Key>,
     /// Whether the end of the table was reached.
     pub(crate) is_read: bool,
-    /// The keys of rows that were delivered without their TOASTed values after a key change. Those
-    /// rows are read at the end.
+    /// The keys of rows that the job reads again after it reaches the end of the table.
+    ///
+    /// An UPDATE changed the key of each of these rows, and its record lacked the unchanged TOASTed
+    /// values.
     pub(crate) repair: Vec<Key>,
-    /// The event index after the last record that this progress covers.
+    /// The event index at which the snapshot job resumes.
     pub(crate) index: u64,
 }
 

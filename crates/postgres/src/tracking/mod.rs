@@ -1,9 +1,14 @@
-//! Remembers what each captured table was, and finds changes that have no row events (rule R7).
+//! Stores the last known definition of each captured table, and detects table changes that produce
+//! no row events, such as a rewrite. No I/O.
 //!
-//! `state` defines what is stored, and `entry` its records. `compare` compares it with a new
-//! inventory, with the help of `values` and `follow`. `attribution` decides which table a relation of
-//! the stream belongs to, and `families` remembers the parents of partitions. `evidence` and
-//! `numbering` give ids to the stream's columns, and `checked` to the catalog's. No I/O.
+//! `state` and `entry` define the stored data. `compare`, `values` and `follow` compare that data
+//! with the current catalog.
+//!
+//! `attribution` decides whether a streamed table is captured, and `families` remembers the former
+//! parents of partitions. `evidence` and `numbering` assign ids to the columns of streamed tables.
+//! `checked` assigns ids to columns that are read from the catalog.
+//!
+//! See rule R7 in `docs/reference/invariants.md`.
 
 pub(crate) mod attribution;
 mod baseline;
@@ -40,45 +45,51 @@ use entry::{Entry, EntryId, StoredSnapshots};
 use job::JobCursor;
 use state::{Header, Snapshots, TableState};
 
-/// The contents of the state topic.
+/// The records that were read from the state topic, in which the connector stores its per-table
+/// state.
 pub(crate) type StoredRecords = journal::StoredRecords<Entry>;
 
-/// The state of all tables, and the positions that cover it.
+/// The connector's stored state for all captured tables, together with the source offset that
+/// refers to that state.
 ///
-/// Changes take effect in memory at once. [`flush`](Self::flush) writes them as one batch, which
-/// counts only when an offset covers its last record.
+/// A change takes effect in memory immediately. [`flush`](Self::flush) writes all changes to the
+/// state topic as one batch of records. The batch is committed when the offset of its last record
+/// is stored.
 #[derive(Debug)]
 pub(crate) struct Tracker {
     settings: Arc<Settings>,
-    /// The fields of the offset. Positions include a change to them only after the next flush.
+    /// The working copy of the connector's source offset.
+    ///
+    /// The offsets attached to new records reflect a change to this field only after the next call
+    /// to [`Self::flush`].
     pub(crate) offset: StoredOffset,
     horizon: Option<Horizon>,
     header: Header,
     tables: BTreeMap<u32, TableState>,
     snapshots: BTreeMap<TableName, Snapshots>,
-    /// The parents that have exclusions or masks, with their current and former children, as stored
-    /// in `snapshots`.
+    /// The current and former children of each table that has an exclusion or a column mask.
+    /// Persisted as part of `snapshots`.
     families: Families,
-    /// The snapshots that run while changes flow.
+    /// The queued and running incremental snapshot jobs of each table.
     pub(crate) jobs: Jobs<TableName, JobCursor>,
     changed: BTreeSet<EntryId>,
-    /// For each table, the last transaction in which the stream sent its Relation message and a
-    /// row.
+    /// For each table OID, the last streamed transaction that contained both a Relation message and
+    /// a row change for the table.
     written: BTreeMap<u32, Commit>,
     journal: Journal<EntryId>,
-    /// The last sequence number that a stored offset covers.
+    /// The sequence number of the last state topic record whose offset has been stored.
     stored: u64,
     positions: Positions,
     topic: Arc<str>,
 }
 
 impl Tracker {
-    /// Loads the table state that `offset` covers. The state is empty if the offset refers to no
-    /// records of the state topic.
+    /// Loads the table state as it was when `offset` was stored. The state is empty if the offset
+    /// refers to no records of the state topic.
     ///
     /// # Errors
-    ///
-    /// When the topic lacks part of the state, unless the operator has accepted that.
+    /// When records are missing from the state topic. An operator can accept that loss by removing
+    /// the offset's `publication` field.
     pub(crate) fn load(
         settings: &Arc<Settings>,
         records: StoredRecords,
@@ -133,7 +144,8 @@ impl Tracker {
         Ok(tracker)
     }
 
-    /// Loads every record of the offset's epoch, whether or not an offset covers it yet.
+    /// Loads the latest table state from the state topic, including records written after the
+    /// offset was stored.
     pub(crate) fn load_newest(
         settings: &Arc<Settings>,
         records: StoredRecords,
@@ -146,7 +158,8 @@ impl Tracker {
         Ok(tracker)
     }
 
-    /// Returns true if the tables have a state to compare with.
+    /// Returns true if the initial table state has been recorded, so that later catalog reads can
+    /// be compared with it.
     pub(crate) const fn has_baseline(&self) -> bool {
         self.horizon.is_some()
     }
@@ -164,7 +177,8 @@ impl Tracker {
         self.tables.get(&oid)
     }
 
-    /// Returns the state of a table that a catalog check has seen.
+    /// Returns the stored state of the table `oid`. Returns `None` if the table is unknown, or has
+    /// so far been seen only in the stream and not by a catalog check.
     pub(crate) fn checked(&self, oid: u32) -> Option<&TableState> {
         self.tables.get(&oid).filter(|state| state.first_seen.is_none())
     }
@@ -188,7 +202,8 @@ impl Tracker {
         table.map(TableState::ancestor_names).unwrap_or_default()
     }
 
-    /// Returns the configured SQL condition on the rows of a table's snapshots.
+    /// Returns the configured SQL condition that filters a table's rows in snapshots, if there is
+    /// one.
     pub(crate) fn snapshot_condition(&self, name: &TableName) -> Option<&str> {
         let settings = &self.settings;
         let ancestors = settings.options.snapshot.key().map(|_| self.ancestors_of(name));
@@ -235,27 +250,31 @@ impl Tracker {
         }
     }
 
-    /// Returns the position at a point of the stream, with the state as of the last flush.
+    /// Returns the source position to attach to a record at the stream position `at`. It refers to
+    /// the table state that [`Self::flush`] last wrote.
     #[inline]
     pub(crate) fn position(&self, at: Reached) -> Arc<dyn Position> {
         self.positions.at(at)
     }
 
-    /// Records that an offset was stored which covers the state topic up to `mark`.
+    /// Records that a source offset has been stored. `mark` is that offset's pointer into the state
+    /// topic; the state records up to it are now committed.
     pub(crate) fn set_stored(&mut self, mark: Option<StateMark>) {
         let mark = mark.filter(|mark| mark.epoch == self.journal.mark().epoch);
         self.stored = self.stored.max(mark.map_or(0, |mark| mark.sequence));
     }
 
-    /// Returns true if there are changes to flush.
+    /// Returns true if the table state has changes that are not yet written to the state topic.
     #[inline]
     pub(crate) fn has_changes(&self) -> bool {
         !self.changed.is_empty() || self.jobs.has_changes()
     }
 
-    /// Appends a state record for each changed entry. These records carry the position `at` with
-    /// the previous state. The caller must give the last record the new
-    /// [`position`](Self::position), which makes all of them count.
+    /// Appends a state topic record for each entry of the table state that has changed.
+    ///
+    /// The offsets of these records still refer to the previous table state. To commit the new
+    /// state, the caller must call [`position`](Self::position) afterwards and attach the result to
+    /// the last record.
     pub(crate) fn flush(&mut self, at: Reached, generation: Generation, out: &mut Vec<SourceItem>) {
         let position = self.position(at);
         let record = |key, value| {

@@ -6,8 +6,8 @@
 
 use crate::pgoutput::RelationColumn;
 
-/// One column number (`attnum`) of the table, with what is known about its column at the time of
-/// the change.
+/// The known facts about one catalog column at the time of a streamed change. A table has one
+/// `Slot` for each column number (`attnum`).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slot<'a> {
     /// The column's name at the time of the change, if it is known.
@@ -17,7 +17,7 @@ pub(super) struct Slot<'a> {
     pub(super) presence: Presence,
 }
 
-/// Whether a Relation message must, may or cannot list a column that was added before the change.
+/// Whether a catalog column must, may or cannot appear in a given Relation message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Presence {
     /// The column is published and still exists.
@@ -37,9 +37,11 @@ impl Slot<'_> {
     }
 }
 
-/// Returns, for each column of a Relation message, the indexes of the catalog columns in `slots`
-/// that it can match. The first `added` catalog columns were added before the change. Returns
-/// `None` if no assignment fits.
+/// Matches the columns of a Relation message to the catalog columns in `slots`.
+///
+/// Returns, for each message column, the indexes in `slots` that it could correspond to. Returns
+/// `None` if no matching is possible. The first `added` catalog columns are known to have been
+/// created before the message.
 pub(super) fn candidates(
     columns: &[RelationColumn],
     slots: &[Slot<'_>],
@@ -78,8 +80,11 @@ pub(super) fn candidates(
 mod tests {
     use super::*;
 
-    /// Parses slots: `*` is a live column with an unknown name, `?` one that was dropped at an
-    /// unknown time, and `-` one that was dropped earlier. Any other word is a known name.
+    /// Calls `candidates` with columns that are given as space-separated words.
+    ///
+    /// In `catalog`, `*` is an existing column whose name is unknown. `?` is a column dropped at an
+    /// unknown time, and `-` is a column dropped before the message. Any other word is a column
+    /// name.
     fn numbers(message: &str, catalog: &str, added: usize) -> Option<Vec<Vec<usize>>> {
         let column = |name: &str| RelationColumn {
             key: false,

@@ -1,4 +1,5 @@
-//! Stores the result of a comparison, and queues a snapshot or a warning for each changed table.
+//! Acts on the table changes that a catalog check detected. Stores the new table state, and queues
+//! a snapshot or logs a warning for each changed table.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,12 +16,15 @@ use crate::name::TableName;
 use crate::schema::key_order::Key;
 use crate::settings::ChangeHandling;
 
-/// The maximum number of rows that a job repairs one by one. With more, the table is read again.
+/// The maximum number of individual rows that a snapshot job re-reads to supply missing TOASTed
+/// values. Above this limit, the whole table is read again.
 const REPAIRS: usize = 100;
 
 impl Tracker {
-    /// Stores the result of a comparison as the table state, and responds to each table that
-    /// changed without row events. Returns a message for each affected table name.
+    /// Stores the new table state from `comparison`, and queues a snapshot or logs a warning for
+    /// each table that changed without row events.
+    ///
+    /// Returns the messages for the task's status, by table name.
     pub(crate) fn apply(
         &mut self,
         survey: &Survey,
@@ -55,7 +59,8 @@ impl Tracker {
         notices
     }
 
-    /// Handles a table that no longer exists and for which no tracking state was stored.
+    /// Reports a previously delivered table that no longer exists and has no stored state.
+    /// Depending on the settings, consumers are told to remove its rows.
     pub(crate) fn note_missing(&mut self, name: TableName) {
         let kind = match self.settings.filter.captures(&name, &[]) {
             true => DriftKind::Removed,
@@ -135,7 +140,8 @@ impl Tracker {
         self.jobs.end(name, ending, failure);
     }
 
-    /// Applies a request or a signal to the jobs.
+    /// Applies an operator's request or a signal to the snapshot jobs, for example to start, cancel
+    /// or pause a snapshot.
     pub(crate) fn obey(&mut self, command: Command<TableName>) {
         self.jobs.apply(command);
         if self.jobs.is_paused != self.header.is_paused {
@@ -143,15 +149,18 @@ impl Tracker {
         }
     }
 
-    /// Returns true if consumers still have rows of a table that no longer has this name.
+    /// Returns true if consumers still have rows under `name` that came from a table that has since
+    /// been dropped or renamed.
     pub(super) fn has_old_rows(&self, name: &TableName) -> bool {
         let mut jobs = self.jobs.tables().get(name).into_iter().flat_map(|table| &table.jobs);
         self.snapshots(name).is_some_and(|snapshots| snapshots.has_leftovers)
             || jobs.any(|job| job.cursor.scope == Scope::Empty)
     }
 
-    /// Schedules a re-read of a row whose TOASTed values consumers may lack. The row moved to `key`
-    /// from a key that a snapshot had not delivered.
+    /// Schedules the row with this `key` to be read again, because consumers may lack its TOASTed
+    /// values.
+    ///
+    /// That happens when an UPDATE changes a row's key before a snapshot has delivered the row.
     pub(crate) fn repair(&mut self, name: &TableName, key: Key) {
         self.jobs.change_table(name, |table| {
             if table.jobs.is_empty() {

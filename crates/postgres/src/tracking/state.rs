@@ -1,4 +1,5 @@
-//! The entries of the state topic. Their JSON is a stored format: fields may only be added.
+//! The per-table and connector-wide state that is stored as JSON in the state topic. To stay
+//! compatible with stored data, fields may only be added.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,11 +13,12 @@ use crate::schema::lineage::Family;
 use crate::schema::partition::Place;
 use crate::settings::filter::Filter;
 
-/// The state that belongs to no single table.
+/// The connector-wide part of the stored state, as opposed to the per-table entries.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Header {
-    /// The fingerprint of the configuration under which the tables were last compared.
+    /// A hash of the settings that selected the captured changes at the last catalog check. Used to
+    /// detect a changed configuration.
     pub(crate) fingerprint: String,
     pub(crate) publication: PublicationState,
     /// The WAL position of the exported snapshot that is being read.
@@ -28,7 +30,7 @@ pub(crate) struct Header {
     /// The name of Debezium's signal topic, and the offset of its next record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next_external_signal: Option<(String, i64)>,
-    /// Whether a signal has paused the jobs.
+    /// Whether a signal has paused the incremental snapshot jobs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_paused: bool,
     /// The prefix of table ids. It is stored, so that ids survive an upgrade of the server.
@@ -36,7 +38,8 @@ pub(crate) struct Header {
     pub(crate) id_prefix: IdPrefix,
 }
 
-/// The publication's own options.
+/// The publication's owner and options at the last catalog check, such as the operations that it
+/// omits.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct PublicationState {
@@ -57,22 +60,24 @@ impl PublicationState {
     }
 }
 
-/// A published column, as of the last comparison.
+/// The stored definition of a published column, as of the last catalog check.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ColumnState {
     pub(crate) number: i16,
     pub(crate) name: String,
-    /// The column's name before its last rename. It identifies the column in descriptions from
-    /// release 0.2.0.
+    /// The column's name before its last rename. Used to match the column to schemas stored by
+    /// Highwater 0.2.0, which have no column ids.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<String>,
     pub(crate) type_oid: u32,
     pub(crate) version: u32,
-    /// A digest of the labels in the column's type; see [`Inventory::label_digest`].
+    /// The highest label OID of the column's enum type, and a hash of the labels. Used to detect
+    /// renamed labels; see [`Inventory::label_digest`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) labels: Option<(u32, String)>,
-    /// The column's number in the root of the table's partition tree, if that differs from `number`.
+    /// The column's number (`attnum`) in the topmost partitioned table above its table. Set only if
+    /// it differs from `number`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) root_number: Option<i16>,
     /// The numbers of the columns that a stored generated column reads.
@@ -86,43 +91,50 @@ impl ColumnState {
     }
 }
 
-/// A reason to read a table again that was found outside a comparison.
+/// A pending reason to take a new snapshot of a table, found between two catalog checks.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Doubt {
-    /// The commit that revealed it. Only a comparison that contains this commit resolves the doubt.
+    /// The streamed transaction that made the snapshot necessary. Only a catalog check that can see
+    /// this transaction requests the snapshot.
     pub(crate) commit: Option<Commit>,
-    /// The cause, as a clause that follows the table's name.
+    /// The reason for the snapshot, as a phrase that follows the table name in a message, such as
+    /// `took the name of a removed table`.
     pub(crate) cause: String,
 }
 
-/// An enum label that a table's changes have carried since the last comparison.
+/// An enum label that has appeared in a table's streamed rows since the last catalog check. The
+/// next check verifies that it was not renamed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct UsedLabel {
     pub(crate) type_oid: u32,
     pub(crate) label: String,
-    /// The first commit that used it.
+    /// The first commit that used the enum label.
     pub(crate) commit: Commit,
 }
 
-/// A captured table or partition, as of the last comparison, with what the stream showed since.
+/// The state of a captured table or partition at the last catalog check, plus the events streamed
+/// for it since then.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TableState {
     pub(crate) name: TableName,
-    /// The table name in its records: its own, or that of the partitioned table under which it is
-    /// published. `None` if it is not published.
+    /// The table name that appears in this table's records: its own name, or the name of the
+    /// partitioned table through which it is published.
+    ///
+    /// `None` if the table is not published.
     pub(crate) output: Option<TableName>,
     pub(crate) is_partitioned: bool,
-    /// The partitioned tables above it, nearest first. Each comes with the id of the transaction
-    /// that attached its child.
+    /// The partitioned tables above this table, nearest first. Each name is paired with the id of
+    /// the transaction that attached the next lower table to it.
     pub(crate) ancestors: Vec<(TableName, u32)>,
-    /// The ways in which the publication covers the table; see
-    /// [`Published::paths`](crate::inventory::Published::paths). Empty while the table is not
-    /// published.
+    /// The versions of the catalog rows that put this table in the publication; see
+    /// [`Published::paths`](crate::inventory::Published::paths).
+    ///
+    /// Empty while the table is not published.
     pub(crate) paths: Vec<String>,
     pub(crate) column_list: Option<Vec<i16>>,
-    /// Whether the publication lists the table itself. PostgreSQL then rejects `SET UNLOGGED`, and
-    /// sends every `TRUNCATE`.
+    /// Whether the publication lists this table by name. If so, the stream cannot miss changes
+    /// unnoticed: PostgreSQL rejects `SET UNLOGGED` on the table, and sends every `TRUNCATE`.
     pub(crate) is_guarded: bool,
     pub(crate) file: u32,
     pub(crate) toast: u32,
@@ -132,21 +144,22 @@ pub(crate) struct TableState {
     pub(crate) last_column: i16,
     /// The numbers of the key's columns, in ascending order.
     pub(crate) key: Vec<i16>,
-    /// The commit in which the stream first showed the table. Set only while no catalog comparison
-    /// has seen the table.
+    /// The transaction in which the table first appeared in the replication stream. Cleared once a
+    /// catalog check has seen the table.
     pub(crate) first_seen: Option<Commit>,
-    /// The `TRUNCATE` events since the last comparison.
+    /// The streamed transactions that truncated this table since the last catalog check.
     pub(crate) truncations: Vec<Commit>,
-    /// Names other than `output` under which the stream sent its rows since the last comparison.
+    /// Other table names under which this table's rows were streamed since the last catalog check,
+    /// each with its commit.
     pub(crate) other_names: Vec<(TableName, Commit)>,
     /// The table's parent and partition bounds at each level of `ancestors`. Highwater 0.2.0 did
     /// not store them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) places: Vec<Place>,
-    /// The OID of the partitioned table whose name its records carry, if that is another table.
+    /// For a partition that is published under a parent's name, the OID of that parent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) published_as: Option<u32>,
-    /// Whether it appeared while changes were streamed, so that a `ddl` record announces it.
+    /// Whether the table appeared after streaming began, and so is announced with a `ddl` record.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_announced: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -156,7 +169,7 @@ pub(crate) struct TableState {
 }
 
 impl TableState {
-    /// Returns the state of a table in an inventory.
+    /// Builds the state to store for `table` from the catalog data in `inventory`.
     pub(crate) fn of(inventory: &Inventory, table: &Table) -> Self {
         let output = inventory.output_of(table);
         let published = table.published.as_ref().filter(|_| output.is_some());
@@ -199,12 +212,14 @@ impl TableState {
         }
     }
 
-    /// Returns true if records carry this table's own name.
+    /// Returns true if this table's records carry its own name, rather than the name of a
+    /// partitioned table above it.
     pub(crate) fn is_output(&self) -> bool {
         self.output.as_ref() == Some(&self.name)
     }
 
-    /// Returns true if its rows are published under the name of a partitioned table above it.
+    /// Returns true if this table is a partition whose rows are published under the name of a
+    /// partitioned table above it.
     pub(crate) fn is_under_root(&self) -> bool {
         self.output.is_some() && !self.is_output()
     }
@@ -228,7 +243,10 @@ impl TableState {
         self.ancestors.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns true if the filter captures the table, or the root whose name its records carry.
+    /// Returns true if the include and exclude lists capture this table.
+    ///
+    /// A partition that is published under the name of a partitioned table also counts as captured
+    /// if that partitioned table is.
     pub(crate) fn is_captured_by(&self, filter: &Filter) -> bool {
         let ancestors = self.ancestor_names();
         let root = ancestors.iter().position(|name| Some(name) == self.output.as_ref());
@@ -245,7 +263,11 @@ impl TableState {
         self.columns.iter().filter(|it| self.key.contains(&it.number)).map(|it| &it.name)
     }
 
-    /// Returns true if a snapshot of `self` can continue on `now` where it was interrupted.
+    /// Returns true if an interrupted snapshot of this table can continue from its last key. `self`
+    /// is the table's state when the snapshot began.
+    ///
+    /// The table's delivered name, data file, key, columns and publication entries must be the same
+    /// in `now`.
     pub(crate) fn can_resume_on(&self, now: &Self) -> bool {
         let columns = |state: &Self| -> Vec<_> {
             state.columns.iter().map(|it| (it.number, it.name.clone(), it.type_oid)).collect()
@@ -256,18 +278,21 @@ impl TableState {
     }
 }
 
-/// The state that is stored per table name in records rather than per table OID, apart from the
-/// snapshot jobs.
+/// The state that is stored per table name rather than per table OID, such as the progress of the
+/// initial snapshot. Incremental snapshot jobs are kept separately.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Snapshots {
-    /// The snapshot that precedes the table's changes.
+    /// The progress of the table's initial snapshot, which is read before the table's changes are
+    /// streamed.
     pub(crate) first: Option<FirstSnapshot>,
     /// Whether consumers still have rows under this name from a table that was dropped or renamed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_leftovers: bool,
-    /// The current and former children of the parent table with this name. They are stored in this
-    /// entry because release 0.2.0 rejects unknown kinds of entries.
+    /// The current and former children of this table, if it has exclusions or masks.
+    ///
+    /// This field is unrelated to snapshots. It is stored in this entry because Highwater 0.2.0
+    /// would reject a new kind of state entry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) family: Option<Family>,
 }
@@ -275,26 +300,30 @@ pub(crate) struct Snapshots {
 /// A range of keys whose rows were read as of one WAL position.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Range {
-    /// The last key. `None` is the end of the table.
+    /// The last key in the range, inclusive. `None` if the range extends to the end of the table.
     pub(crate) through: Option<Key>,
-    /// Changes that committed below this position are in the rows.
+    /// The WAL position at which this key range was read. The rows include all changes committed
+    /// before it.
     pub(crate) point: Lsn,
 }
 
-/// The progress of a table's first snapshot. After an interruption, the remaining keys are read as
-/// of a later WAL position, and form another range.
+/// The progress of a table's initial snapshot, as a list of key ranges.
+///
+/// An uninterrupted snapshot has one range. Each resumption adds a range, because the remaining
+/// keys are read at a later WAL position.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FirstSnapshot {
     pub(crate) ranges: Vec<Range>,
-    /// The key columns that order the ranges. Set once the table's snapshot has been interrupted.
+    /// The key columns by which `ranges` are sorted. Set only after the snapshot has been
+    /// interrupted.
     pub(crate) order: KeyOrder,
-    /// The event index after the last row that `ranges` covers.
+    /// The event index that follows the last delivered snapshot row.
     pub(crate) index: u64,
 }
 
 impl FirstSnapshot {
-    /// Returns a snapshot that read the whole table as of one point.
+    /// Returns the progress of a completed snapshot that read the whole table at the LSN `point`.
     pub(crate) fn whole(point: Lsn) -> Self {
         Self { ranges: vec![Range { through: None, point }], ..Self::default() }
     }
@@ -308,7 +337,8 @@ impl FirstSnapshot {
         self.ranges.last()?.through.as_ref()
     }
 
-    /// Records that the rows up to a key, or to the end, were delivered as of `point`.
+    /// Records that the snapshot has delivered the rows up to the key `through`, read at the LSN
+    /// `point`. If `through` is `None`, the table is complete.
     pub(crate) fn reach(&mut self, through: Option<Key>, point: Lsn, index: u64) {
         self.ranges.pop_if(|range| range.point == point);
         self.ranges.push(Range { through, point });

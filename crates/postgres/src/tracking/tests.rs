@@ -1,4 +1,5 @@
-//! The stored state survives any crash and any compaction.
+//! Tests that the stored table state is loaded correctly after any crash and any compaction of the
+//! state topic.
 
 use std::collections::HashSet;
 
@@ -23,7 +24,8 @@ fn entries(tracker: &Tracker) -> Entries {
     (tracker.tables.clone(), tracker.jobs.tables().clone())
 }
 
-/// Flushes, and returns the records and the offset that covers them.
+/// Writes the tracker's pending changes, and returns the state topic records and the offset that
+/// refers to them.
 fn flush(tracker: &mut Tracker) -> (Vec<OwnRecord>, StoredOffset) {
     let (mut items, at) = (Vec::new(), (Lsn(1), None));
     tracker.flush(at, Generation::from_bits(1), &mut items);
@@ -37,7 +39,8 @@ fn flush(tracker: &mut Tracker) -> (Vec<OwnRecord>, StoredOffset) {
     )
 }
 
-/// Returns a tracker of `tables` tables, its records and its offset.
+/// Creates a tracker with `tables` tables, and returns it with its state topic records and its
+/// offset.
 fn started(tables: u32) -> (Tracker, Vec<OwnRecord>, StoredOffset) {
     let mut tracker = load(&[], &StoredOffset::default()).unwrap();
     let oids: Vec<u32> = (0..tables).collect();
@@ -50,7 +53,8 @@ fn started(tables: u32) -> (Tracker, Vec<OwnRecord>, StoredOffset) {
     (tracker, topic, offset)
 }
 
-/// Keeps the newest record of each key, unless it is a tombstone.
+/// Simulates log compaction: keeps only the newest record of each key, and removes the key if that
+/// record is a tombstone.
 fn compact(topic: &mut Vec<OwnRecord>) {
     let newest: BTreeMap<_, _> =
         topic.drain(..).map(|record| (record.key.clone(), record)).collect();
@@ -60,8 +64,10 @@ fn compact(topic: &mut Vec<OwnRecord>) {
 proptest! {
     #![proptest_config(highwater_testkit::config(200))]
 
-    /// Each step changes a table, and then stores the offset, stores nothing, or crashes with some of
-    /// its records written.
+    /// Checks that a restart loads the table state that belongs to the stored offset.
+    ///
+    /// Each random step changes a table. It then stores the offset, stores nothing, or crashes
+    /// after writing some of the state records.
     #[test]
     fn a_restart_finds_the_state_that_the_offset_covers(
         steps in prop::collection::vec((0..3_u32, 0..3_u32, 0..3_u8, any::<prop::sample::Index>()), 1..30),

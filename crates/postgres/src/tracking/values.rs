@@ -1,4 +1,5 @@
-//! Finds values that appeared or changed without row events: defaults, rewrites and type changes.
+//! Detects column values that changed without row events, through a new column with a default, a
+//! table rewrite or a type change.
 
 use super::compare::Comparer;
 use super::state::{TableState, UsedLabel};
@@ -6,11 +7,13 @@ use crate::inventory::{AttachedRows, Table};
 use crate::offset::xid::precedes;
 use crate::schema::column_type::has_same_text;
 
-/// The cause for a rewrite that may have hidden changes from the stream.
+/// The message for a table that was rewritten for an unknown reason. `SET UNLOGGED` also rewrites a
+/// table, and changes to an unlogged table are not streamed.
 pub(super) const MAYBE_UNLOGGED: &str = "was rewritten, and may have been unlogged for a while";
 
 impl Comparer<'_> {
-    /// Returns true if a transaction began after the last comparison and ended before this one.
+    /// Returns true if transaction `xid` began after the previous catalog check and ended before
+    /// the current one.
     pub(super) fn is_recent(&self, xid: u32) -> bool {
         self.tracker.horizon.is_some_and(|horizon| !precedes(xid, horizon.xmax))
             && precedes(xid, self.survey.inventory.visibility.horizon.xmax)
@@ -52,8 +55,11 @@ impl Comparer<'_> {
         })
     }
 
-    /// Returns a reason to read the table again if it was rewritten. `VACUUM FULL`, `CLUSTER`, a
-    /// new tablespace and a streamed `TRUNCATE` do not count.
+    /// Returns the reason that a table needs a new snapshot if it was rewritten in a way that may
+    /// have changed its values.
+    ///
+    /// `VACUUM FULL`, `CLUSTER`, a move to another tablespace and a streamed `TRUNCATE` need no
+    /// snapshot.
     pub(super) fn rewritten(
         &self,
         table: &Table,
@@ -83,9 +89,11 @@ impl Comparer<'_> {
         Some(cause.to_owned())
     }
 
-    /// Returns a reason to read the table again if the stream has shown that consumers may have
-    /// wrong values. Findings from commits that are newer than the inventory are carried over to
-    /// `new`.
+    /// Returns the reason that a table needs a new snapshot, if one was found while its changes
+    /// were streamed.
+    ///
+    /// A reason from a transaction that this catalog check cannot see yet is copied to `new`, for
+    /// the next check.
     pub(super) fn doubted(&self, old: &TableState, new: &mut TableState) -> Option<String> {
         let visibility = &self.survey.inventory.visibility;
         let (due, later) =
@@ -103,7 +111,7 @@ impl Comparer<'_> {
         }
     }
 
-    /// Returns true unless the label had its present text when a row used it.
+    /// Returns true if an enum label was renamed after a streamed row used it.
     fn is_renamed(&self, used: &UsedLabel) -> bool {
         let inventory = &self.survey.inventory;
         let Some(parts) = inventory.types.get(&used.type_oid) else { return false };
@@ -113,9 +121,10 @@ impl Comparer<'_> {
         })
     }
 
-    /// Returns a reason to read the table again if a composite type in one of its columns was
-    /// altered. The stream's values do not show whether they were written before or after the
-    /// alteration.
+    /// Returns the reason that a table needs a new snapshot if the composite type of one of its
+    /// columns was altered since the previous catalog check.
+    ///
+    /// A streamed value does not show whether it has the type's old or new fields.
     pub(super) fn altered_composite(&self, new: &TableState) -> Option<String> {
         let column = new.columns.iter().find(|column| {
             let changes = self.survey.inventory.composite_changes(column.type_oid);
@@ -124,8 +133,11 @@ impl Comparer<'_> {
         Some(format!("changed: column {} has a type whose labels or fields changed", column.name))
     }
 
-    /// Returns a reason to read a table again if it was created after the last comparison and its
-    /// rows may have changed since the stream delivered them.
+    /// Returns the reason that a newly created table needs a snapshot, although its rows were
+    /// streamed from the start.
+    ///
+    /// The table needs one if it was rewritten, got a column with a default, or uses a composite
+    /// type that was altered.
     pub(super) fn changed_since_creation(&self, table: &Table, new: &TableState) -> Option<String> {
         let is_published = |number| new.column(number).is_some();
         match table.columns.iter().find(|it| it.has_missing_value && is_published(it.number)) {

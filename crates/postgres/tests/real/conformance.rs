@@ -1,4 +1,4 @@
-//! The source conformance suite over a real server.
+//! Runs the conformance tests that all source connectors share against a real PostgreSQL server.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -1,5 +1,7 @@
-//! Any history of DML, DDL, partition maintenance, configuration changes and crashes replays to
-//! exactly the tables.
+//! Tests that a consumer who applies all records ends up with exactly the source tables.
+//!
+//! The tests run random sequences of DML, DDL, partition maintenance, configuration changes and
+//! crashes.
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -31,7 +33,7 @@ enum Step {
     Crash(u8),
     Quiesce,
     Request(&'static str),
-    /// Restarts with or without table `b`.
+    /// Restarts the connector with a configuration that either excludes or captures table `b`.
     Exclude(bool),
 }
 
@@ -148,7 +150,8 @@ async fn run(routing: &str, (publication, via_root): (&str, &str), steps: &[Step
 }
 
 impl Rig {
-    /// Changes the include list, and starts a generation as the worker does after a crash.
+    /// Changes the include list and starts a new generation of records, as the worker does when the
+    /// captured tables change after a crash.
     fn reconfigure(&mut self, list: &str) {
         if self.values["table.include.list"] == list {
             return;

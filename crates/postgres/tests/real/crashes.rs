@@ -21,8 +21,8 @@ fn reached(offset: &SourceOffset) -> (Lsn, Option<(Lsn, Option<i64>)>) {
     (lsn("lsn").unwrap_or_default(), partial)
 }
 
-/// Stores the offset that covers exactly the first `count` records, unless a later idle position is
-/// already stored.
+/// Stores the offset of the last of the first `count` records in `trail`. Does nothing if the
+/// connector has already stored a later offset while it was idle.
 fn store_first(rig: &Rig, trail: &[Event], count: usize) {
     let stored = rig.stored.last().unwrap();
     let wanted = count.checked_sub(1).map(|last| trail[last].offset.clone());
@@ -69,7 +69,7 @@ async fn partly_stored_transaction_resumes_at_the_next_event() {
     assert!(rig.confirmed().await <= begins);
 }
 
-/// One statement of a history; `;;` ends a transaction.
+/// Generates one SQL statement of a random workload. `;;` ends a transaction.
 fn step() -> impl Strategy<Value = String> {
     prop_oneof![
         4 => (0..20_i32, 0..9_i32).prop_map(|(id, v)| format!(

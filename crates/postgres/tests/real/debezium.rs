@@ -1,5 +1,9 @@
-//! Compares keys, partitions, values and schemas with Debezium's under each of its modes, and
-//! resumes from a Debezium offset (rule R6).
+//! Tests compatibility with a real Debezium connector.
+//!
+//! Compares record keys, partitions, values and schemas under each of Debezium's value formats, and
+//! resumes from an offset that Debezium wrote.
+//!
+//! See rule R6 in `docs/reference/invariants.md`.
 
 // suite: full
 
@@ -19,7 +23,8 @@ use crate::rig::{Event, Rig};
 /// The partition count used to compare the partitioning of keys.
 const PARTITIONS: u32 = 7;
 
-/// Each run's name, then its decimal, time, binary and interval modes.
+/// The Debezium configurations to compare with. Each has a name, followed by its handling modes for
+/// decimals, times, binary values and intervals.
 const RUNS: [[&str; 5]; 6] = [
     ["r1", "precise", "adaptive", "bytes", "numeric"],
     ["r2", "string", "connect", "base64", "string"],
@@ -29,10 +34,11 @@ const RUNS: [[&str; 5]; 6] = [
     ["r6", "precise", "nanoseconds", "bytes", "numeric"],
 ];
 
-/// A table whose timestamps overflow 64-bit nanoseconds. Both Debezium and Highwater stop at them.
+/// A table whose timestamps are too large for 64-bit nanoseconds. Both Debezium and Highwater fail
+/// on its rows.
 const FAR: &str = "public.k_timestamp_far";
 
-/// One record from Debezium, without and with schemas.
+/// One record that Debezium produced, in two forms: without and with embedded JSON schemas.
 struct DebeziumRecord {
     topic: String,
     key: [Option<Vec<u8>>; 2],
@@ -64,7 +70,8 @@ impl DebeziumRecord {
     }
 }
 
-/// Runs Debezium on the slot of each run, and returns its records by run name.
+/// Runs Debezium once for each configuration in `RUNS`, and returns the records by configuration
+/// name.
 fn judge(rig: &Rig) -> HashMap<String, Vec<DebeziumRecord>> {
     let root = format!("{}/../..", env!("CARGO_MANIFEST_DIR"));
     let folder = std::env::temp_dir().join(format!("hw-judge-{}", std::process::id()));
@@ -142,7 +149,8 @@ async fn slot(rig: &Rig, name: &str) {
     rig.sql(&format!("SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')")).await;
 }
 
-/// Returns a rig whose slots were created before the rows of all types were written.
+/// Creates a test database with replication slots for each configuration in `RUNS`, and then writes
+/// rows of all tested types.
 async fn rig(server: &PostgresServer) -> Rig {
     let mut rig = Rig::on(server, include_str!("keys_schema.sql")).await;
     rig.sql("CREATE TABLE z_last (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR ALL TABLES")
@@ -242,8 +250,8 @@ async fn keys_and_values_match_debezium_under_each_mode() {
     goes_on_at_debeziums_offset(&mut rig, &judged["r1"]).await;
 }
 
-/// Checks that a takeover from Debezium loses nothing and keeps the order, and does not start
-/// without the value modes.
+/// Checks that resuming from Debezium's offset loses no change and keeps the order. Also checks
+/// that the start fails unless Debezium's value formats are configured.
 async fn goes_on_at_debeziums_offset(rig: &mut Rig, judged: &[DebeziumRecord]) {
     // The second of three rows of one transaction.
     let at = judged.iter().position(|record| record.topic.ends_with("k_int4")).unwrap() + 1;

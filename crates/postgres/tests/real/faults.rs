@@ -219,7 +219,8 @@ enum Fault {
 /// number of bytes.
 struct Proxy {
     port: u16,
-    /// The bytes that may still pass in the counted direction. The fault is injected only once.
+    /// The number of bytes that the proxy still forwards in the counted direction before it injects
+    /// the fault. The fault is injected only once.
     left: Arc<AtomicI64>,
 }
 
@@ -247,8 +248,8 @@ impl Proxy {
     }
 }
 
-/// Forwards bytes until one side closes or the budget is used up. Other connections are unlimited
-/// afterwards.
+/// Forwards bytes until one side closes or the byte limit is reached. After the fault has been
+/// injected, other connections have no limit.
 async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,

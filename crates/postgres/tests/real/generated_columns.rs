@@ -1,4 +1,5 @@
-//! Generated columns in a replica identity, which PostgreSQL 18 requires to be published.
+//! Tests tables whose replica identity includes a generated column. PostgreSQL 18 requires such a
+//! column to be published.
 
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;
@@ -9,8 +10,8 @@ const STORED: &str =
     "create table t(id int primary key, a int, g int generated always as (a * 2) stored);
                       alter table t replica identity full; insert into t values (1, 1)";
 
-/// Returns a rig on PostgreSQL 18, or `None` if that version is not installed; `make test` reports
-/// that.
+/// Sets up a test database and connector on PostgreSQL 18. Returns `None` if that version is not
+/// installed, which `make test` reports.
 async fn rig(schema: &str) -> Option<Rig> {
     Some(Rig::on(PostgresServer::shared_18()?, schema).await)
 }

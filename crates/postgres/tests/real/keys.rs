@@ -1,4 +1,4 @@
-//! Keys identify rows, and values are the ones that were written.
+//! Tests that record keys identify rows, and that records carry the values that were written.
 
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;

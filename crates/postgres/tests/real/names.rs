@@ -1,4 +1,4 @@
-//! Names of tables and columns are delivered verbatim.
+//! Tests that the names of tables and columns are delivered verbatim.
 
 use serde_json::json;
 

@@ -1,4 +1,6 @@
-//! Moving a stored offset (rule P8).
+//! Tests an operator's changes to the stored offset.
+//!
+//! See rule P8 in `docs/reference/invariants.md`.
 
 use highwater_connector::OffsetDecision;
 use highwater_postgres::Lsn;

@@ -13,7 +13,8 @@ async fn works(database: &str) -> bool {
     client.batch_execute("update t set v=v+1; delete from t where v<0").await.is_ok()
 }
 
-/// Starts, and checks that the application's UPDATE works afterwards as it did before.
+/// Starts the task, and asserts that the start did not affect whether the application can update
+/// and delete rows. Returns the error code if the start failed.
 async fn verdict(rig: &mut Rig) -> Option<&'static str> {
     let before = works(&rig.database).await;
     let refusal = rig.start().await.err();

@@ -1,4 +1,4 @@
-//! Large transactions, standbys, failover and shutdown.
+//! Tests large transactions, reading from standbys, failover and server shutdown.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Tests changes to the publication. Tables with omitted changes are read again, or an error names
-//! them.
+//! Tests changes to the publication. If the server omitted a table's changes, the table must get a
+//! new snapshot or be named in an error.
 
 use highwater_connector::{ConnectorError, Retry};
 use highwater_postgres::code;
@@ -11,7 +11,8 @@ const BOTH: &str =
      create publication dbz_publication for table a, b, hw_mark";
 
 impl Rig {
-    /// Returns a rig that streams the tables of `BOTH`, with a row in each.
+    /// Sets up a connector that is streaming the tables that the SQL in `BOTH` creates, with one
+    /// row in each.
     async fn capturing(mode: &str) -> Self {
         let mut rig = Self::new(BOTH).await;
         rig.tune(&[("publication.autocreate.mode", mode)]);
@@ -21,7 +22,7 @@ impl Rig {
         rig
     }
 
-    /// Returns the errors that end the current run and the next one.
+    /// Returns the error that stops the task, and the error that it reports after a restart.
     async fn fails_and_stays_so(&mut self) -> [ConnectorError; 2] {
         let error = self.fails().await;
         self.crash();
@@ -57,8 +58,8 @@ fn is(error: &ConnectorError, code: &str, retry: Retry) {
     assert_eq!((error.code, error.retry), (code, retry), "{error}");
 }
 
-/// Scripts that each hide row 2 of table `b` from the publication, and then restore the
-/// publication.
+/// SQL scripts that each change the publication so that row 2 of table `b` is not streamed, and
+/// then undo that change.
 const OUT_AND_IN: [&str; 3] = [
     "alter publication dbz_publication drop table b;;insert into b values(2,2);;\
      alter publication dbz_publication add table b",

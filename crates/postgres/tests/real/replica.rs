@@ -10,10 +10,12 @@ use crate::rig::{Event, Rig, WAIT_TIMEOUT};
 
 type Row = Map<String, Value>;
 
-/// The rows of each table that has any, sorted, without their NULLs.
+/// The rows of each non-empty table, by table name. The rows are sorted, and NULL columns are
+/// omitted.
 pub(crate) type Tables = BTreeMap<String, Vec<String>>;
 
-/// Replays events as a consumer of an exactly-once stream does.
+/// Applies change events to empty tables, as a consumer with exactly-once delivery would, and
+/// returns the resulting rows.
 pub(crate) fn replay<'a>(events: impl Iterator<Item = &'a Event>, is_trail: bool) -> Tables {
     let mut tables: BTreeMap<String, Vec<(Option<Value>, Row)>> = BTreeMap::new();
     let (mut last, mut keyless) = (None, BTreeSet::new());
@@ -107,7 +109,8 @@ fn sorted(rows: impl Iterator<Item = Row>) -> Vec<String> {
 }
 
 impl Rig {
-    /// A rig that checks its tables often and reads them in small chunks.
+    /// Sets up a test database and a connector that checks the catalog every 100 ms and reads
+    /// incremental snapshots in chunks of four rows.
     pub(crate) async fn watchful(schema: &str, settings: &[(&str, &str)]) -> Self {
         let mut rig = Self::new(schema).await;
         rig.tune(settings);
@@ -125,7 +128,8 @@ impl Rig {
         self
     }
 
-    /// Polls once, and restarts the task as a worker does.
+    /// Polls the task once. If the task is not running, starts it instead. After a retriable error,
+    /// drops the task so that the next call restarts it.
     pub(crate) async fn turn(&mut self) {
         let result = match self.task {
             Some(_) => self.poll().await.map(drop),
@@ -137,7 +141,7 @@ impl Rig {
         }
     }
 
-    /// Runs until the tables were compared as they are now, and every snapshot is complete.
+    /// Runs the connector until it has checked the current catalog and completed every snapshot.
     pub(crate) async fn quiesce(&mut self) {
         let begun = Instant::now();
         let now: u64 = self.ask("select txid_current()::text").await.unwrap().parse().unwrap();
@@ -171,12 +175,12 @@ impl Rig {
         }
     }
 
-    /// Returns what a consumer has.
+    /// Returns the table contents that a consumer would have after applying all records.
     pub(crate) fn copies(&self) -> Tables {
         replay(self.events(), self.values.get("topic.routing").is_none_or(|it| it == "trail"))
     }
 
-    /// Returns the rows of these tables.
+    /// Queries the source database for the rows of these tables.
     pub(crate) async fn tables(&self, names: &[impl AsRef<str>]) -> Tables {
         let mut tables = Tables::new();
         for name in names.iter().map(AsRef::as_ref) {
@@ -190,7 +194,8 @@ impl Rig {
         tables
     }
 
-    /// Runs until nothing is left to do, and asserts that a consumer has exactly these tables.
+    /// Runs the connector until it is idle, and asserts that a consumer's tables equal the source
+    /// tables in `names`.
     pub(crate) async fn assert_converges(&mut self, names: &[impl AsRef<str>], context: &str) {
         self.quiesce().await;
         let (copies, tables) = (self.copies(), self.tables(names).await);

@@ -1,4 +1,5 @@
-//! A database, a connector over it, and a worker that keeps everything in memory.
+//! The test fixture: a PostgreSQL database, a connector that reads it, and a simulated worker that
+//! keeps records and offsets in memory.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -28,7 +29,7 @@ pub(crate) struct Event {
     pub(crate) key: Option<Value>,
     /// The serialized key.
     pub(crate) key_bytes: Option<Bytes>,
-    /// Null in a tombstone.
+    /// The record's value as JSON. It is null for a tombstone.
     pub(crate) value: Value,
     pub(crate) other_key: Option<OtherKey>,
     pub(crate) hw: Hw,
@@ -69,8 +70,8 @@ impl Event {
     }
 }
 
-/// An in-memory task store: the stored offsets, the number of offset writes left before a failure,
-/// and the log.
+/// An in-memory store for the task. The fields are the stored offsets, the number of offset writes
+/// that succeed before one fails, and the written records.
 #[derive(Default)]
 pub(crate) struct Stored(
     pub(crate) Mutex<Vec<SourceOffset>>,
@@ -84,7 +85,7 @@ pub(crate) struct Log {
     pub(crate) records: Vec<(String, LoggedRecord)>,
     /// The skipped rows. `None` if errors are not tolerated.
     pub(crate) skipped: Option<Vec<SkippedRow>>,
-    /// Set once the task has started a generation.
+    /// The id of the new generation of records, if the task has started one.
     pub(crate) generation: Option<Generation>,
 }
 
@@ -168,14 +169,14 @@ pub(crate) struct Rig {
     pub(crate) values: BTreeMap<String, String>,
     pub(crate) stored: Arc<Stored>,
     pub(crate) descriptions: Vec<TableDescription>,
-    /// Everything that was ever written to the trail.
+    /// All change events that the task has written, including those from before a restart.
     pub(crate) trail: Vec<Event>,
     /// Whether written records are acknowledged, and their offsets stored, at once.
     pub(crate) acknowledge: bool,
-    /// The newest position that was written while nothing was acknowledged.
+    /// The position of the last record written while `acknowledge` was false.
     pub(crate) unstored: Option<Arc<dyn Position>>,
     pub(crate) task: Option<Box<dyn SourceTask>>,
-    /// An additional table that [`Rig::events`] omits.
+    /// The name of a table whose events [`Rig::events`] omits, in addition to the marker table.
     pub(crate) ignored: Option<&'static str>,
     marks: u32,
 }
@@ -310,7 +311,7 @@ impl Rig {
         PostgresConnector::new().examine(&self.config(), offset.as_ref()).await
     }
 
-    /// Drops the slot through the connector.
+    /// Asks the connector to drop its replication slot.
     pub(crate) async fn release(
         &self,
         offset: Option<SourceOffset>,
@@ -417,15 +418,16 @@ impl Rig {
         self.events().map(Event::line).collect()
     }
 
-    /// Returns the events, except those of the marker table and the ignored table.
+    /// Returns the delivered events. Omits the marker rows that [`Rig::settle`] writes, and the
+    /// events of the table in `ignored`.
     pub(crate) fn events(&self) -> impl DoubleEndedIterator<Item = &Event> {
         self.trail
             .iter()
             .filter(|event| event.table() != "hw_mark" && Some(event.table()) != self.ignored)
     }
 
-    /// Starts the task without a snapshot if it is not running, runs `sql`, and returns the new
-    /// events as lines.
+    /// Runs `sql` and returns the resulting events, formatted as lines. If the task is not running,
+    /// it is first started without a snapshot.
     pub(crate) async fn stream(&mut self, sql: &str) -> Vec<String> {
         if self.task.is_none() {
             self.set("snapshot.mode", "no_data");
@@ -454,7 +456,7 @@ impl Rig {
         Ok(outcome.answer)
     }
 
-    /// Returns the report on snapshots.
+    /// Returns the connector's JSON report on snapshot progress.
     pub(crate) async fn report(&self) -> Value {
         let (connector, offset) = (PostgresConnector::new(), self.stored.last());
         connector
@@ -520,7 +522,8 @@ pub(crate) fn replayed<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeMap<
     rows
 }
 
-/// Returns true, and reports the test as skipped, if the shared server is older than this release.
+/// Returns true if the shared PostgreSQL server is older than the version `release`. In that case,
+/// also reports the test as skipped.
 pub(crate) async fn is_before(release: u32) -> bool {
     let client = PostgresServer::shared().client("postgres").await;
     let sql = format!("select current_setting('server_version_num')::int < {release}0000");

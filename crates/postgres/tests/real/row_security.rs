@@ -1,11 +1,14 @@
-//! Row-level security never shortens a snapshot.
+//! Tests that row-level security never causes a snapshot to omit rows silently.
 
 use highwater_connector::Retry;
 use highwater_postgres::code;
 
 use crate::rig::Rig;
 
-/// A table `t` with three rows and row-level security, read by an ordinary user. `USER` in `sql` is that user.
+/// Sets up a table `t` with three rows and row-level security, and a connector that logs in as an
+/// ordinary user.
+///
+/// The word `USER` in `sql` is replaced with that user's name.
 async fn secured(table: &str, sql: &str) -> Rig {
     let mut rig = Rig::new(table).await;
     let user = format!("secured_{}", rig.database);

@@ -1,4 +1,6 @@
-//! Table descriptions and DDL records (rule R4).
+//! Tests the stored table schemas and the `ddl` records that schema changes produce.
+//!
+//! See rule R4 in `docs/reference/invariants.md`.
 
 use crate::rig::Rig;
 

@@ -1,4 +1,7 @@
-//! Tests the main cells of the matrix in rule P3 on a real server.
+//! Tests on a real server how the task starts for the main combinations of stored offset and
+//! replication slot state.
+//!
+//! See rule P3 in `docs/reference/invariants.md`.
 
 use highwater_connector::Retry;
 use highwater_postgres::{Lsn, code};
@@ -6,7 +9,7 @@ use highwater_testkit::PostgresServer;
 
 use crate::rig::{Event, Rig, replayed};
 
-/// Returns a rig that streamed one row and stopped.
+/// Sets up a connector that has streamed one row and was then stopped.
 async fn stopped() -> Rig {
     let mut rig = Rig::new("create table t(id int primary key)").await;
     rig.stream("insert into t values(1)").await;

@@ -1,4 +1,7 @@
-//! Changes without row events: each is noticed, and no more is read than necessary (rule R7).
+//! Tests that table changes without row events are detected, and that only the affected rows are
+//! read again.
+//!
+//! See rule R7 in `docs/reference/invariants.md`.
 
 use highwater_connector::Retry;
 use highwater_postgres::code;
@@ -27,7 +30,8 @@ async fn streaming(schema: &str, settings: &[(&str, &str)]) -> Rig {
     rig
 }
 
-/// Runs statements while the connector is stopped, so that it sees all of them at once.
+/// Runs SQL statements while the connector is stopped, so that one catalog check sees their
+/// combined effect.
 async fn while_stopped(rig: &mut Rig, statements: &str) {
     rig.stopped().await;
     rig.run(statements).await;

@@ -1,4 +1,5 @@
-//! Tests per-table topics: key changes, tombstones, and snapshots without marks.
+//! Tests per-table topics: key changes, tombstones, and snapshots that write no begin and end
+//! markers.
 
 use highwater_connector::OtherKey;
 use highwater_postgres::code;

@@ -1,4 +1,6 @@
-//! Tests a server whose timeline forked (rule P3).
+//! Tests resuming on a server that has switched to a new WAL timeline.
+//!
+//! See rule P3 in `docs/reference/invariants.md`.
 
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;

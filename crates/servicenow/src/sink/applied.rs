@@ -9,12 +9,12 @@ use super::write::is_guid;
 use crate::clock::Second;
 use crate::row::stored;
 
-/// The default length of a string column. A returned value that is shorter than this is never
-/// treated as truncated.
+/// The default maximum length of a ServiceNow string column. A shorter value in a write's response
+/// is never considered truncated.
 const SHORTEST_COLUMN: usize = 40;
 
-/// The journal columns of the `task` table. The sink assumes these if it does not read the
-/// dictionary.
+/// The journal (append-only) columns of ServiceNow's `task` table. They are recognized by name,
+/// because column types are unknown unless `sys_dictionary` is read.
 const JOURNALS: [&str; 3] = ["comments", "work_notes", "comments_and_work_notes"];
 
 /// The effect of a write on one column, as far as the response shows it.
@@ -26,15 +26,15 @@ pub(super) enum Effect {
     Unknown,
 }
 
-/// Returns true if a response shows a column's value as it was written. Journal columns are
-/// returned empty, and password columns as hashes.
+/// Returns true if ServiceNow's response to a write contains the column's value as written. This is
+/// false for journal columns, which come back empty, and for passwords, which come back hashed.
 pub(super) fn is_readable(column: &str, internal_type: &str) -> bool {
     let is_secret = [column, internal_type].iter().any(|text| text.contains("password"));
     !is_secret && !internal_type.starts_with("journal") && !JOURNALS.contains(&column)
 }
 
 /// Compares the value that was sent for a column with the value in the response. `internal_type` is
-/// empty if the dictionary is not read.
+/// the column's ServiceNow type, or empty if the type is unknown.
 pub(super) fn effect(sent: &str, cell: Option<&Value>, internal_type: &str) -> Effect {
     let Some(value) = cell.map(stored).and_then(Value::as_str) else { return Effect::Unknown };
     let display = cell.and_then(|cell| cell["display_value"].as_str()).filter(|it| !it.is_empty());
@@ -101,7 +101,8 @@ fn currency(text: &str) -> Option<&str> {
     Some(code).filter(|it| it.len() == 3 && it.bytes().all(|it| it.is_ascii_alphabetic()))
 }
 
-/// Reads a number, a boolean, or an amount such as `USD;12.50`. A cleared column can read as 0.
+/// Parses a number, a boolean or an amount such as `USD;12.50` as a float. Empty text yields 0,
+/// because ServiceNow can return 0 for a cleared column.
 fn number(text: &str) -> Option<f64> {
     match text.trim().to_lowercase().as_str() {
         "true" | "yes" => Some(1.0),

@@ -1,8 +1,8 @@
-//! The request attempts for one record, and the waits between them.
+//! Sends and retries the requests for one record, and waits between the attempts.
 //!
-//! An unanswered request may keep running on the instance until the transaction quota ends it. To
-//! *settle* is to wait for that time. Otherwise the request could overwrite the next record's
-//! write.
+//! A request without a response may keep running in ServiceNow until it reaches ServiceNow's time
+//! limit, the transaction quota. It could then overwrite the next record's write. The sink
+//! therefore waits for that time, which this module calls *settling*.
 
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -35,7 +35,8 @@ impl<'a> Attempts<'a> {
         Self { engine, job, backoff: engine.client.connection.retries.begin(), internal_errors: 0 }
     }
 
-    /// Sends a request, and retries it for as long as it is known not to have been applied.
+    /// Sends a request, and retries it after each failure that certainly left ServiceNow unchanged.
+    /// Does not retry if the outcome is unknown.
     pub(super) async fn send(&mut self, call: &Call) -> Result<Sent, Error> {
         loop {
             match self.engine.batcher.ask(call).await {
@@ -53,8 +54,8 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Handles a 500 response. If a record fails repeatedly while the instance is healthy, the
-    /// record is the cause and is rejected.
+    /// Handles a 500 response to a write. If the same record fails repeatedly although the instance
+    /// is otherwise healthy, the record is assumed to cause the error and is rejected.
     async fn internal_error(&mut self, refusal: Refusal) -> Result<Sent, Error> {
         self.internal_errors += 1;
         if self.internal_errors >= self.engine.client.connection.retries.attempts.max(2) {
@@ -68,7 +69,8 @@ impl<'a> Attempts<'a> {
         Ok(Sent::Unknown(Fault::Failed(refusal)))
     }
 
-    /// Waits until the instance responds. A rejection, such as a denied read, counts as a response.
+    /// Sends test requests until ServiceNow is reachable. An error response, such as a denied read,
+    /// also shows that it is reachable.
     pub(super) async fn await_instance(&mut self) -> Result<(), Error> {
         let ping = Call::ping(self.job.write.as_ref().map_or("", |write| &write.table));
         loop {
@@ -126,7 +128,8 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Waits until `until`, because the partition's previous owner may have left a request running.
+    /// Waits until the time `until`, because ServiceNow may still be executing a request from the
+    /// task that previously owned this partition.
     pub(super) async fn settle_earlier_run(&self, until: Instant) {
         let left = until.saturating_duration_since(Instant::now());
         if !left.is_zero() {

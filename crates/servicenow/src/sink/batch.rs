@@ -1,7 +1,7 @@
-//! Combines requests that are waiting at the same time into one Batch API request.
+//! Combines requests that are waiting at the same time into one request to ServiceNow's Batch API.
 //!
-//! The API continues after a failed item. This cannot reorder writes, because records that must
-//! stay in order never wait for a batch at the same time.
+//! The Batch API runs the remaining requests even if one fails. This cannot reorder writes, because
+//! a batch never contains two records that must stay in order.
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ impl Batcher {
         Self { client, size, items, _gatherer: gatherer }
     }
 
-    /// Makes one attempt like [`Client::ask`], as part of a batch if possible.
+    /// Sends a request once, without retries. If possible, the request is combined with others in
+    /// one Batch API call.
     pub(super) async fn ask(&self, call: &Call) -> Result<Answer, Fault> {
         if self.size == 1 || call.body.len() > MAX_BATCHED_BODY_BYTES {
             return self.client.ask(call).await;

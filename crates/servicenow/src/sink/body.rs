@@ -1,4 +1,5 @@
-//! Builds the body of a write, a map from columns to strings, from a record's value. No I/O.
+//! Converts a record's value into the body of a write request, which maps column names to strings.
+//! This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +13,8 @@ use super::write::ID_HEADER;
 use crate::clock::Second;
 use crate::keys::{choice, ensure};
 
-/// System fields that are not sent by default. A write that set their timestamps could be missed by
-/// connectors that poll the table.
+/// ServiceNow system fields that the sink does not send by default. If a write set a row's
+/// timestamps, connectors that poll the table by timestamp could miss the change.
 const RESERVED: [&str; 7] = [
     "sys_id",
     "sys_created_on",
@@ -47,8 +48,8 @@ enum Nested {
 pub(super) struct Mapping {
     renames: BTreeMap<String, String>,
     allowed: BTreeSet<String>,
-    /// Fields that are never sent: the denylist, plus the reserved fields that are not in the
-    /// allowlist.
+    /// The fields that are never sent: those in `snow.sink.field.denylist`, and the ServiceNow
+    /// system fields that are not in `snow.sink.field.allowlist`.
     denied: BTreeSet<String>,
     nulls: Nulls,
     nested: Nested,

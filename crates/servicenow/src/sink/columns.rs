@@ -1,5 +1,5 @@
-//! A cache of table definitions, used to detect fields that have no column. The instance would drop
-//! such fields silently.
+//! A cache of ServiceNow table definitions. The sink uses it to detect record fields that match no
+//! column, which ServiceNow would drop silently.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -8,8 +8,8 @@ use super::task::WritingTask;
 use crate::error::invalid;
 use crate::instances::Instances;
 
-/// A sink that creates, updates and deletes rows of an instance. Delivery is at least once, in the
-/// order of each partition.
+/// A sink that creates, updates and deletes rows in ServiceNow tables. Each record is written at
+/// least once, in the order of its Kafka partition.
 pub struct ServiceNowSink {
     instances: Instances,
     definition: ConfigDef,

@@ -16,7 +16,8 @@ use crate::error::Error;
 use crate::query::is_literal;
 use crate::row::Row;
 
-/// Maximum length of a correlation value in bytes, because the value must fit into a URL.
+/// Maximum length in bytes of the value by which the sink looks up an existing row
+/// (`snow.sink.correlation.field`). The value must fit into a URL.
 const LONGEST_VALUE: usize = 1_000;
 
 impl Writer<'_> {
@@ -60,8 +61,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Creates a row with an ID derived from the record. The primary key prevents a duplicate,
-    /// however late the first request arrives.
+    /// Creates a row whose `sys_id` is derived from the record. A retry uses the same `sys_id`, so
+    /// it cannot create a second row, even if the first request is still running.
     async fn create_derived(&mut self, write: &Write) -> Outcome {
         let own = write.body.get("sys_id").filter(|id| !id.is_empty());
         let id =
@@ -87,8 +88,11 @@ impl Writer<'_> {
         }
     }
 
-    /// Creates or updates the row that has the record's correlation value. To avoid duplicates, a
-    /// row is created only if a lookup finds none after all earlier create requests have ended.
+    /// Looks up the row that has the record's value in `column`. Updates that row, or creates it if
+    /// there is none.
+    ///
+    /// An earlier create request may still be running in ServiceNow. To avoid a duplicate row, the
+    /// lookup waits until all such requests must have ended.
     async fn create_correlated(&mut self, write: &Write, column: &str) -> Outcome {
         let value = write.body.get(column).filter(|it| is_literal(it) && it.len() <= LONGEST_VALUE);
         let unusable =

@@ -1,5 +1,5 @@
-//! Runs the write jobs of queued records. A record is complete only once it is written, or once its
-//! rejection is queued for a topic.
+//! Runs the jobs that write queued records to ServiceNow. A record is complete once it is written,
+//! or once it is rejected and queued for an error or dead-letter topic.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -38,12 +38,12 @@ pub(super) struct State {
     pub(super) lanes: Lanes,
     /// The running jobs, by job number.
     pub(super) at_work: BTreeMap<u64, Work>,
-    /// Pending acknowledgements of success and error reports. No offset advances until those
-    /// reports are stored in the log.
+    /// Pending acknowledgements for the records sent to the success and error topics. The sink's
+    /// offsets do not advance until those records are stored.
     pub(super) receipts: Vec<Receipt>,
     /// The error that ends the task.
     pub(super) failure: Option<ConnectorError>,
-    /// Whether the last create had an unknown outcome.
+    /// True if it is unknown whether the most recent request to create a row succeeded.
     pub(super) is_in_doubt: bool,
     pub(super) written: u64,
     pub(super) rejected: u64,
@@ -72,10 +72,10 @@ impl Drop for Work {
 /// The reason why a record's write is delayed.
 pub(super) struct Wait {
     pub(super) why: String,
-    /// Whether the `snow.retry.*` limits are exhausted.
+    /// True if the write's retries have exceeded the `snow.retry.*` limits.
     pub(super) is_exhausted: bool,
-    /// The end of a planned wait, such as for an earlier run's writes. `None` for a wait after a
-    /// failure.
+    /// The time at which a deliberate wait ends, such as the wait for a previous task's requests to
+    /// finish. `None` if the write is waiting to retry after a failure.
     pub(super) held_until: Option<Instant>,
 }
 
@@ -99,7 +99,8 @@ impl Engine {
         self.state.lock()
     }
 
-    /// Applies a change to the state, then starts every job that has become ready.
+    /// Calls `change` on the engine's locked state, then starts every write job that has become
+    /// ready.
     pub(super) fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state();
         let result = change(&mut state);
@@ -123,7 +124,8 @@ impl Engine {
         self.state().receipts.extend(receipt);
     }
 
-    /// Reports a write that counts as done although the instance did not apply all of it.
+    /// Reports a warning that ServiceNow accepted a write but did not store all of its values. The
+    /// record still counts as written.
     pub(super) fn warn_unapplied(&self, job: &Job, why: String) {
         let warning = format!("{} was not applied completely: {why}", job.subject());
         self.client.counters.add(counters::UNAPPLIED, 1);

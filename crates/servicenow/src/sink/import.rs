@@ -1,5 +1,7 @@
-//! The Import Set API. The instance inserts a staging row, runs the transform maps, and answers
-//! 201 even if a transformation failed.
+//! Writes records through ServiceNow's Import Set API.
+//!
+//! ServiceNow inserts each record into a staging table, then copies it to the target tables with
+//! its transform maps. The response status is 201 even if a transformation failed.
 
 use http::Method;
 use serde::Deserialize;

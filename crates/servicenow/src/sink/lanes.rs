@@ -1,5 +1,8 @@
-//! Tracks the accepted, incomplete records: which may be written next, and how far offsets may
-//! advance. No I/O. Each lane writes its records in order, one at a time.
+//! The sink's queue of records that are not yet written. It decides which record may be written
+//! next and which offsets may be committed, without I/O.
+//!
+//! Records with the same partition and ordering key form a lane, and are written in order, one at a
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,8 +15,8 @@ use super::settings::Settings;
 use super::write::{Operation, Write};
 use crate::error::change_offsets;
 
-/// Maximum number of queued records. It is large because records arrive one partition at a time,
-/// while many partitions should be written in parallel.
+/// Maximum number of queued records. The limit is high because records arrive from one partition at
+/// a time, and the queue must hold several partitions to write them in parallel.
 pub(super) const MOST_RECORDS: usize = 10_000;
 pub(super) const MOST_BYTES: usize = 32 << 20;
 
@@ -33,20 +36,22 @@ pub(super) struct Opened {
 
 #[derive(Debug)]
 pub(super) struct Job {
-    /// Sequence number, in order of acceptance.
+    /// The job's sequence number, which increases in the order in which records were queued.
     pub(super) number: u64,
     pub(super) record: SinkRecord,
     pub(super) write: Result<Write, String>,
     pub(super) opened: Opened,
     lane: Lane,
-    /// Whether the job may start before earlier records of its partition are complete. If one of
-    /// those hangs or fails, this job's record is delivered again, even after a clean stop.
+    /// True if this record may be written before earlier records of its partition are complete.
+    ///
+    /// If an earlier record then hangs or fails, this record's offset cannot be committed. The
+    /// record is then written again after a restart, even after a clean stop.
     may_overtake: bool,
 }
 
 impl Job {
-    /// Returns true if the record is old enough to have been written by the partition's previous
-    /// owner.
+    /// Returns true if the record was produced before its partition was assigned to this task. The
+    /// previous task may then already have written it to ServiceNow.
     pub(super) const fn may_be_repeat(&self) -> bool {
         self.record.original.timestamp <= self.opened.millis
     }
@@ -55,7 +60,8 @@ impl Job {
         format!("record {} of {}", self.record.original.offset, self.lane.0)
     }
 
-    /// Returns the remedy that moves the partition's offset past this record.
+    /// Returns the advice for an error message that tells the operator how to skip this record by
+    /// moving the partition's offset.
     pub(super) fn skip(&self) -> String {
         let TopicPartition { topic, partition } = &self.lane.0;
         let arguments = format!(
@@ -82,8 +88,10 @@ struct Partition {
     incomplete: BTreeSet<u64>,
     /// The highest sequence number among the partition's jobs that have started.
     begun: u64,
-    /// Whether the partition is being drained. Only jobs numbered below `begun` may then start, so
-    /// that no unwritten record remains before a written one.
+    /// True while the partition's writes are being finished before a stop.
+    ///
+    /// A queued record may then start only if a later record has already started. This leaves no
+    /// unwritten record before a written one, so all written records can be committed.
     is_draining: bool,
 }
 
@@ -170,7 +178,8 @@ impl Lanes {
         }
     }
 
-    /// Returns true if a later record in the job's ordered queue (lane) deletes the same row.
+    /// Returns true if a record that is queued after `job`, with the same ordering key, deletes the
+    /// row that `write` targets.
     pub(super) fn is_doomed(&self, job: &Job, write: &Write) -> bool {
         let later = self.lanes.get(&job.lane).into_iter().flatten().flat_map(|later| &later.write);
         later

@@ -1,6 +1,9 @@
-//! The sink. Each record becomes a `write` and waits in one of the `lanes`. The `engine` runs a
-//! `writer` for it, and the `task` reports completed records to the worker. It may use the modules
-//! at the crate root, but not `source`.
+//! The sink connector, which writes Kafka records to ServiceNow tables.
+//!
+//! `write` converts each record into a request, and `lanes` queues the requests in order. `engine`
+//! runs a `writer` for each request, and `task` reports completed records to the worker.
+//!
+//! This module may import from the modules at the crate root, but not from `source`.
 
 mod applied;
 mod attempts;

@@ -25,7 +25,7 @@ impl From<Answer> for Written {
 }
 
 /// Treats an error response as a successful write. Used when the table is already in the intended
-/// state.
+/// state, such as after a 404 response to a delete.
 impl From<Refusal> for Written {
     fn from(Refusal { status, request_id, .. }: Refusal) -> Self {
         Self { status, request_id, ..Self::default() }

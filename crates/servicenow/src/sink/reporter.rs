@@ -10,17 +10,19 @@ use super::keys;
 use super::lanes::Job;
 use super::outcome::{Rejection, Written};
 
-/// Maximum size of a request body in a report, in bytes. A report that the log rejects would stop
-/// the task.
+/// Maximum size in bytes of the request body that a success or error report includes. A report that
+/// is too large for its topic would stop the task.
 const LONGEST_BODY: usize = 256 << 10;
 
-/// The prefix that OSO's connector has on all reporter keys.
+/// The prefix that OSO's ServiceNow connector puts before its `reporter.*` configuration keys.
 const OSO_PREFIX: &str = "snow.sink.";
 
-/// A header that marks a record as a report.
+/// The header in which a success or error report gives the offset of the original record. The sink
+/// also recognizes such reports by this header.
 pub(super) const OFFSET_HEADER: &str = "snow.source.offset";
 
-/// The report's headers, each with the JSON pointer of its value in the report.
+/// The Kafka headers of a success or error report. Each header name is paired with the JSON pointer
+/// of the report member that supplies its value.
 const HEADERS: [(&str, &str); 6] = [
     ("snow.source.topic", "/source/topic"),
     ("snow.source.partition", "/source/partition"),
@@ -101,7 +103,8 @@ impl Reporter {
     }
 }
 
-/// Returns the values of a reporter key without and with OSO's prefix.
+/// Returns the configured values of a `reporter.*` key under both accepted names: the plain name,
+/// and the name with the `snow.sink.` prefix that OSO's connector uses.
 pub(super) fn both_spellings<'a>(config: &'a Config, key: &str) -> [Option<&'a str>; 2] {
     [key, &format!("{OSO_PREFIX}{key}")]
         .map(|key| Some(config.text(key).trim()).filter(|value| !value.is_empty()))

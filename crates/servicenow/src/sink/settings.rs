@@ -21,17 +21,21 @@ pub(super) enum Routing {
     ByHeader { header: String, allowed: Vec<String> },
 }
 
-/// The strategy for choosing a record's operation. The header takes precedence in every mode.
+/// The settings that determine whether a record creates, updates or deletes a row. The record's
+/// operation header takes precedence over the other settings.
 #[derive(Debug)]
 pub(super) struct Operations {
-    /// Name of the header; empty if no header is read.
+    /// The name of the record header that specifies the operation. Empty if no header is read.
     pub(super) header: String,
     pub(super) is_header_required: bool,
-    /// Whether the operation header is obeyed on a record that is another ServiceNow sink's report.
-    /// In a report, the header only describes a past write.
+    /// True if the operation header is also obeyed on success and error reports from another
+    /// ServiceNow sink.
+    ///
+    /// Otherwise the header is ignored on those records, because there it only describes a past
+    /// write.
     pub(super) obeys_reports: bool,
-    /// The operation for a record without the header. With `None`, it is inferred from the record's
-    /// key and value.
+    /// The operation for a record that has no operation header. If `None`, the operation is
+    /// inferred from the record's key and value.
     pub(super) fixed: Option<Operation>,
 }
 
@@ -45,7 +49,7 @@ pub(super) enum Creates {
     /// Before a row is created, the sink looks for an existing row with the record's value in this
     /// correlation column.
     Correlated(String),
-    /// The row's ID is derived from the record.
+    /// The new row's `sys_id` is derived from the record, so a retry cannot create a second row.
     Derived,
 }
 
@@ -118,7 +122,8 @@ pub(super) struct Settings {
     pub(super) not_found: NotFound,
     pub(super) on_errors: OnErrors,
     pub(super) reporter: Reporter,
-    /// Settings that are accepted but have no effect (rule U5).
+    /// A warning for each configured setting that has no effect (rule U5 in
+    /// `docs/reference/invariants.md`).
     pub(super) warnings: Vec<String>,
 }
 
@@ -211,8 +216,8 @@ fn operations(config: &Config) -> Result<Operations, Problem> {
     })
 }
 
-/// Returns a warning for each key that is set but has no effect. OSO's connector accepts these keys
-/// too.
+/// Returns a warning for each configuration key that is set but has no effect. These keys are not
+/// errors, for compatibility with OSO's ServiceNow connector.
 fn warnings(config: &Config) -> Vec<String> {
     let of_modes = [
         (keys::OPERATION_FIXED, "fixed", config.given(keys::OPERATION_FIXED).is_some()),

@@ -1,5 +1,8 @@
-//! The sink's task. `put` only queues records, because a write may wait for minutes and the task
-//! must stay in its consumer group. `pre_commit` reports the completed records.
+//! The sink's task.
+//!
+//! `put` only queues records and does not wait for their writes. A write may take minutes, and
+//! blocking that long could remove the task from its consumer group. `pre_commit` returns the
+//! offsets of the completed records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +28,11 @@ use crate::error::{Error, invalid};
 use crate::instances::Instances;
 use crate::keys::ensure;
 
-/// Maximum wait for running writes at a stop or a failure. It is shorter than the worker's own
-/// timeout.
+/// Maximum time to wait for running writes when the task stops or fails. It is shorter than the
+/// time that the worker allows the task for stopping.
 const DRAIN: Duration = Duration::from_secs(7);
 
-/// Timeout of the probe request at startup.
+/// Timeout of the test request that checks the login and the target table when the task starts.
 const PROBE: Duration = Duration::from_secs(2);
 
 pub(super) struct WritingTask {
@@ -50,8 +53,8 @@ impl WritingTask {
         self.engine.as_ref().map(|engine| engine.change(change)).unwrap_or_default()
     }
 
-    /// Rejects a partition of the sink's own report topics. Those reports would be written to the
-    /// instance and reported again.
+    /// Returns an error if `partition` belongs to the sink's own success or error topic. Consuming
+    /// those topics would loop, because each written report would produce a new report.
     fn check_topic(&self, partition: &TopicPartition) -> Result<(), Problem> {
         let Reporter { success_topic, error_topic, .. } = &self.settings.reporter;
         let topics = [(keys::SUCCESS_TOPIC, success_topic), (keys::ERROR_TOPIC, error_topic)];
@@ -61,8 +64,8 @@ impl WritingTask {
         })
     }
 
-    /// Records that a job's request may still be running on the instance, so that the partition's
-    /// next task on this server waits for it.
+    /// Records that an interrupted write may still be running in ServiceNow. The next task on this
+    /// server that receives the partition waits for that write to end.
     fn abandon(&self, work: &Work) {
         let place = (self.config.connector().to_owned(), work.job.record.original.from.clone());
         let mut unsettled = self.instances.unsettled.lock();
@@ -94,7 +97,8 @@ impl Drop for WritingTask {
     }
 }
 
-/// Returns an error if a running record has exhausted the `snow.retry.*` limits.
+/// Returns an error if the retries for a record that is being written have exceeded the
+/// `snow.retry.*` limits.
 fn exhaustion(state: &State) -> Option<ConnectorError> {
     state.at_work.values().find_map(|work| {
         let wait = work.wait.as_ref().filter(|wait| wait.is_exhausted)?;
@@ -110,8 +114,8 @@ fn takes_more(State { failure, receipts, .. }: &State) -> bool {
     failure.is_none() && receipts.len() < MOST_RECORDS && bytes < MOST_BYTES
 }
 
-/// Reports a wrong login or table at startup, instead of at the first record. Other failures may be
-/// transient, and are ignored.
+/// Sends a test request, so that a wrong login or table is reported at startup instead of at the
+/// first record. Other failures are ignored, because they may be temporary.
 async fn probe(client: &Client, routing: &Routing) -> Result<(), ConnectorError> {
     let table = match routing {
         Routing::Fixed(table) => Some(table),

@@ -1,4 +1,5 @@
-//! Converts a record into a write: table, operation, row ID and body. No I/O.
+//! Converts a record into a write: its target table, operation, row ID and request body. This
+//! module does no I/O.
 
 use highwater_connector::{LogRecord, SinkRecord, Value};
 use serde::Deserialize;
@@ -45,7 +46,7 @@ pub(super) struct Write {
     /// The row ID that the record specifies. Every operation except a create has one.
     pub(super) id: Option<String>,
     pub(super) body: Body,
-    /// Whether the record had any fields before filtering.
+    /// True if the record's value had any fields before unwanted fields were removed.
     pub(super) had_fields: bool,
 }
 
@@ -75,8 +76,8 @@ impl Write {
         self.operation == Operation::Create && matches!(creates, Creates::Once | Creates::Repeated)
     }
 
-    /// Returns the value that identifies the target row: its correlation value or ID, if there is
-    /// one.
+    /// Returns the value that identifies the target row, if any. This is the row ID or the record's
+    /// value for the column `snow.sink.correlation.field`.
     pub(super) fn row(&self, creates: &Creates) -> Option<&String> {
         match (self.operation, creates) {
             (Operation::Create, Creates::Correlated(column)) => self.body.get(column),
@@ -85,8 +86,10 @@ impl Write {
     }
 }
 
-/// Derives the ID of the row that a record creates. The timestamp is included because a recreated
-/// topic reuses offsets, and a create that is mistaken for a duplicate would be lost.
+/// Derives the `sys_id` of a new row from the record's topic, partition, offset and timestamp.
+///
+/// The timestamp is included because a recreated topic reuses offsets. Without it, a new record
+/// could get the ID of an existing row, and its row would never be created.
 pub(super) fn derived_id(
     table: &str,
     LogRecord { from, offset, timestamp, .. }: &LogRecord,
@@ -96,8 +99,8 @@ pub(super) fn derived_id(
     hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Returns a header as trimmed text. Falls back to the raw bytes, because the header converter
-/// turns numeric-looking text into a number.
+/// Returns the value of a record header as trimmed text. If the converted value is not text, the
+/// raw bytes are used, because the header converter turns text such as `123` into a number.
 fn header<'a>(record: &'a SinkRecord, name: &str) -> Option<&'a str> {
     let converted = record.headers.iter().rfind(|header| &*header.name == name)?;
     let raw = || str::from_utf8(&record.original.headers.iter().rfind(|it| it.0 == name)?.1).ok();
@@ -147,7 +150,8 @@ fn target(
     Ok((id, operation))
 }
 
-/// Rejects a misspelt command header. Ignoring it could turn an update into a create or a delete.
+/// Rejects a record with a header name that looks like a misspelling of the row ID header or the
+/// operation header. Ignoring that header could turn an update into a create or a delete.
 fn check_header_names(record: &SinkRecord, operation: &str) -> Result<(), String> {
     let folded = |name: &str| name.replace(['_', '-', '.'], "").to_lowercase();
     for wanted in [ID_HEADER, operation] {
@@ -160,8 +164,8 @@ fn check_header_names(record: &SinkRecord, operation: &str) -> Result<(), String
     Ok(())
 }
 
-/// Returns true if the record has the header. A header with a null value counts as absent, as in
-/// OSO's connector.
+/// Returns true if the record has the header `name`. A header with a null value counts as absent,
+/// for compatibility with OSO's ServiceNow connector.
 fn has_header(record: &SinkRecord, name: &str) -> bool {
     let last = record.headers.iter().rfind(|it| !name.is_empty() && &*it.name == name);
     last.is_some_and(|it| {
@@ -193,8 +197,8 @@ fn stated_operation(record: &SinkRecord, settings: &Settings) -> Result<Stated, 
     }))
 }
 
-/// Checks that a null value is a real tombstone. The JSON converter also returns null for an empty
-/// value and for the text `null`.
+/// Checks that a record whose value was converted to null is a real tombstone, which may delete a
+/// row. The JSON converter also returns null for an empty value and for the text `null`.
 fn check_tombstone(record: &LogRecord) -> Result<(), String> {
     match record.value.as_deref().map(<[u8]>::trim_ascii) {
         Some(b"" | b"null") => Err("the record value is empty or the text null; only a tombstone \
@@ -204,7 +208,8 @@ fn check_tombstone(record: &LogRecord) -> Result<(), String> {
     }
 }
 
-/// Rejects a record that appears to contain a row ID in an unsupported field or form.
+/// Rejects a record that appears to contain a row ID in an unsupported field or form. Such a record
+/// would otherwise create a new row instead of updating the existing one.
 fn check_no_id(
     record: &SinkRecord,
     value: Option<&Fields>,
@@ -279,8 +284,8 @@ fn id(
     Ok(Some(first))
 }
 
-/// Returns a string field. Another type is an error, because ignoring an ID would turn an update
-/// into a create.
+/// Returns the string value of the field `name`, which holds a row ID. A value of another type is
+/// an error, because ignoring the ID would turn an update into a create.
 fn field<'a>(fields: Option<&'a Fields>, name: &str) -> Result<Option<&'a str>, String> {
     let found = fields.and_then(|fields| fields.get(name)).filter(|value| !value.is_null());
     found

@@ -21,21 +21,22 @@ use crate::dictionary::Definition;
 use crate::error::Error;
 use crate::query::escaped;
 
-/// Maximum number of rows that a lookup reads. The database's collation may match more rows than
-/// have the exact value.
+/// Maximum number of rows that a lookup by column value reads. More than one row can match, because
+/// the database's collation may treat different values as equal.
 const LOOK_UP: usize = 20;
 
-/// Maximum number of fields named in a rejection.
+/// Maximum number of field names listed in the error message for a rejected record.
 const NAMED: usize = 10;
 
-/// Maximum length of the column list in a URL, in bytes. If the list is longer, all columns are
-/// requested.
+/// Maximum length in bytes of the URL parameter that lists the columns to return from a write. If
+/// the list would be longer, all columns are requested.
 const LONGEST_FIELD_LIST: usize = 2_000;
 
 /// The rows that a lookup by column value matched.
 pub(super) struct MatchingRows {
     pub(super) ids: Vec<String>,
-    /// Number of matching rows that were counted but not returned.
+    /// The number of matching rows that ServiceNow counted but did not return, for example because
+    /// access rules hide them.
     pub(super) hidden: usize,
 }
 
@@ -43,7 +44,8 @@ pub(super) struct Writer<'a> {
     pub(super) engine: &'a Engine,
     pub(super) job: &'a Job,
     pub(super) attempts: Attempts<'a>,
-    /// The table's definition, if the dictionary was read.
+    /// The columns and types of the target table, if they were read from ServiceNow's
+    /// `sys_dictionary`.
     pub(super) definition: Option<Arc<Definition>>,
 }
 
@@ -100,7 +102,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns whether a column's value in a response is compared with the value that was sent.
+    /// Returns true if the sink verifies writes to this column, by comparing the value in the
+    /// response with the value that was sent.
     fn is_compared(&self, column: &str) -> bool {
         self.engine.settings.on_unapplied != OnUnapplied::Ignore
             && applied::is_readable(column, self.internal_type(column))
@@ -187,11 +190,11 @@ impl Writer<'_> {
         }
     }
 
-    /// Handles a 404 response to a write. `deleted` is true if an earlier delivery of the records
-    /// may have deleted the row.
+    /// Handles a 404 response to a write, as `snow.sink.not.found.behavior` specifies.
     ///
-    /// In that case the write counts as successful, unless the row exists and is only hidden from
-    /// the user.
+    /// `deleted` is the row's ID if the sink itself may have deleted the row before this record was
+    /// redelivered. In that case the write counts as successful even with `fail`, provided that a
+    /// lookup confirms that the row no longer exists.
     async fn not_found(
         &mut self,
         write: &Write,
@@ -229,8 +232,10 @@ impl Writer<'_> {
             .sending(json!(body))
     }
 
-    /// Looks up the rows whose `column` equals `value`. A term on an unknown column matches all
-    /// rows, so each returned row must contain the column.
+    /// Looks up the rows whose `column` equals `value`.
+    ///
+    /// ServiceNow ignores a condition on an unknown column and returns all rows, so this method
+    /// checks that each returned row has the column.
     pub(super) async fn find(
         &mut self,
         write: &Write,

@@ -1,5 +1,5 @@
-//! Assigns tables to tasks by rendezvous hashing. An added task takes tables from the others, and
-//! no table moves between existing tasks.
+//! Assigns tables to tasks by rendezvous hashing. When a task is added, tables move only to the new
+//! task, never between existing tasks.
 
 use sha2::{Digest, Sha256};
 

@@ -24,8 +24,8 @@ use crate::instances::Instances;
 
 type Properties = BTreeMap<String, String>;
 
-/// A source that polls tables and views of an instance, with at-least-once delivery. Deletes are
-/// emitted only for tables that enable them.
+/// A source that polls ServiceNow tables and views, with at-least-once delivery. Deletes are
+/// emitted only for tables whose `deletes` setting is enabled.
 pub struct ServiceNowSource {
     instances: Instances,
     definition: ConfigDef,
@@ -48,8 +48,8 @@ fn narrowed(properties: &Properties, aliases: &[&str]) -> Properties {
     own
 }
 
-/// Validates an offset change. Returns the requested offset, or the reason for rejecting it and a
-/// remedy.
+/// Validates an operator's request to change a table's offset. Returns the requested offset, or the
+/// reason for rejecting it and advice on what to do instead.
 fn judged(change: &OffsetChange, table: &Table) -> Result<Option<Offset>, (String, &'static str)> {
     let read = |wanted: &SourceOffset| {
         let stray = wanted.stray_field(&offset::FIELDS, change.current.as_ref());

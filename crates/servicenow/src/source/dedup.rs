@@ -1,8 +1,8 @@
 //! Remembers the emitted row versions that a later poll will read again, so that they are not
 //! emitted twice.
 //!
-//! Versions expire by time, never by count. With a fixed-size set, reread rows that did not fit
-//! would be emitted again at every poll.
+//! A version is forgotten only when polls no longer cover its timestamp. The set has no size limit,
+//! because rows that did not fit would be emitted again at every poll.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -12,8 +12,10 @@ use super::table::{MOD_COUNT, Table};
 use crate::clock::Second;
 use crate::row::{Row, stored};
 
-/// Returns a hash that tells apart row versions with the same timestamp. It covers the ID and
-/// `sys_mod_count`, or the whole row if those two do not identify a version.
+/// Returns a hash that distinguishes versions of rows that have the same timestamp.
+///
+/// The hash covers the row's ID and `sys_mod_count`. If those columns do not identify a version, it
+/// covers the whole row.
 pub(super) fn version(row: &Row, table: &Table) -> u128 {
     let text = match row.text(MOD_COUNT).filter(|it| !it.is_empty() && table.has_unique_ids()) {
         Some(count) => format!("{count} {}", row.text(&table.id_column).unwrap_or_default()),
@@ -30,7 +32,8 @@ pub(super) fn version(row: &Row, table: &Table) -> u128 {
 pub(super) struct Dedup(BTreeMap<Second, HashSet<u128>>);
 
 impl Dedup {
-    /// Adds a version. Returns true if it is new.
+    /// Remembers a row version, given as the row's timestamp and hash. Returns true if the version
+    /// was not seen before.
     pub(super) fn insert(&mut self, second: Second, version: u128) -> bool {
         self.0.entry(second).or_default().insert(version)
     }

@@ -1,4 +1,4 @@
-//! Alternates between a table's changes, its deletes and a snapshot.
+//! Schedules the three readers of a table: changed rows, deleted rows and a requested snapshot.
 //!
 //! Only one request runs at a time, and pages are emitted in the order in which they were fetched.
 //! A snapshot row or a delete therefore never follows a newer version of its row.
@@ -67,9 +67,11 @@ impl Feeds {
         Self { client, table, queue: readers.into_iter().map(scheduled).collect() }
     }
 
-    /// Reads pages and sends them as events until a read fails or the receiver is dropped. The
-    /// first event is sent after the table's startup checks. A page is requested only when the
-    /// channel has room.
+    /// Reads pages of rows and sends them to `events`, until a read fails or the receiver is
+    /// dropped.
+    ///
+    /// Nothing is sent before the table's startup checks have passed. The next page is requested
+    /// only when the channel has room for it.
     pub(super) async fn run(mut self, events: mpsc::Sender<Result<Event, Error>>) {
         while let Ok(room) = events.reserve().await {
             let event = self.next().await;
@@ -102,7 +104,8 @@ impl Feeds {
         Ok(event)
     }
 
-    /// Drops the deletes of rows that exist again, because they were restored or imported again.
+    /// Filters rows of `sys_audit_delete`, and keeps only the deletes whose row is still absent
+    /// from the table. A deleted row may have been restored or imported again.
     async fn still_deleted(
         &self,
         mut audits: Vec<PositionedRow>,
@@ -123,13 +126,14 @@ impl Feeds {
     }
 }
 
-/// Returns the ID of the row that an audit row is about.
+/// Returns the ID of the deleted row that a row of `sys_audit_delete` refers to.
 pub(super) fn deleted_id(audit: &PositionedRow) -> String {
     audit.row().text(DELETED_ID).unwrap_or_default().to_owned()
 }
 
 impl Scheduled {
-    /// Reads at most one page. Returns `None` at the end of a snapshot.
+    /// Advances this reader by at most one page of rows, and returns the rows. Returns `None` if
+    /// the reader is a snapshot that has finished.
     async fn step(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
         let (mut rows, mut pause) = (Vec::new(), Duration::ZERO);
         if self.stage == Stage::Unopened {

@@ -6,11 +6,13 @@ use highwater_connector::KeyType::{Boolean, Choice, List, String as Text};
 use crate::keys::{DAY, between, config_keys};
 
 config_keys! {
-    /// Up to 100 aliases of a-z, 0-9 and `_`: one for each table or view to read.
+    /// Aliases of the tables or views to read, at most 100. An alias may contain a-z, 0-9 and `_`,
+    /// and names the table's `snow.table.<alias>.*` settings.
     "snow.tables" as TABLES: List, None, High;
     /// Name of the table or view.
     "snow.table.<alias>.name": Text, None, High;
-    /// Topic for the table's records. A data stream requires a topic with only one table.
+    /// Topic for the table's records. If a data stream is to read the topic, no other table may use
+    /// that topic.
     "snow.table.<alias>.topic": Text, None, High;
     /// Time to start reading from when no offset is stored, in UTC.
     "snow.table.<alias>.start.timestamp": Text, Some("1970-01-01 00:00:00"), Medium;
@@ -23,28 +25,29 @@ config_keys! {
     /// Timestamp column that is updated when a row changes. Rows in which this column is empty are
     /// never read.
     "snow.table.<alias>.timestamp.field": Text, Some("sys_updated_on"), Low;
-    /// Column used as the record key. A column other than `sys_id` does not have to be unique, as
-    /// in a view.
+    /// Column used as the record key. The values of a column other than `sys_id` may repeat, as
+    /// they do in a database view.
     "snow.table.<alias>.sys.id.field": Text, Some("sys_id"), Low;
-    /// Whether fields contain stored values, display values or both. With `true`, the timestamp,
-    /// the ID and `sys_mod_count` keep their stored values.
+    /// Values that fields contain: stored values (`false`), display values (`true`) or both
+    /// (`all`). With `true`, the timestamp, the ID and `sys_mod_count` keep their stored values.
     "snow.table.<alias>.display.value": Choice(&["false", "true", "all"]), Some("false"), Low;
     /// Whether to omit the `link` of reference fields.
     "snow.table.<alias>.exclude.reference.link": Boolean, Some("true"), Low;
     /// Whether to read only rows in the user's domains.
     "snow.table.<alias>.query.domain": Boolean, Some("true"), Low;
-    /// Query category, for example to use a read replica. The overlap must then cover the replica's
-    /// lag.
+    /// ServiceNow query category, which can route queries to a read replica.
+    /// `snow.source.overlap.seconds` must then cover the replica's lag.
     "snow.table.<alias>.query.category": Text, Some(""), Low;
     /// Whether to emit the deletes that `sys_audit_delete` records for the table, as tombstones or
     /// as envelopes with `op=d`.
     "snow.table.<alias>.deletes": Boolean, Some("false"), Medium;
-    /// Tables that extend this table and whose deletes are emitted too. A delete is recorded under
-    /// the row's own class, such as `incident` for a row of `task`.
+    /// Tables that extend this table and whose deletes are emitted too. ServiceNow records a delete
+    /// under the child table's name. For example, to receive deleted incidents from `task`, list
+    /// `incident`.
     "snow.table.<alias>.deletes.child.tables": List, Some(""), Low;
-    /// Overrides `snow.source.batch.size`, unless 0.
+    /// Number of rows per page for this table. If 0, `snow.source.batch.size` applies.
     "snow.table.<alias>.batch.size": between(0, 50_000), Some("0"), Low;
-    /// Overrides `snow.source.poll.interval.ms`, unless 0.
+    /// Interval between polls of this table. If 0, `snow.source.poll.interval.ms` applies.
     "snow.table.<alias>.poll.interval.ms": between(0, DAY), Some("0"), Low;
     /// Interval between polls of a table that has caught up. Rows of a given second are requested
     /// only after that second has ended.
@@ -52,38 +55,42 @@ config_keys! {
     /// Number of rows per page. Each table holds two pages in memory, plus the response that is
     /// being read.
     "snow.source.batch.size" as BATCH_SIZE: between(1, 50_000), Some("5000"), Medium;
-    /// Number of seconds that are reread at each poll and after a restart. A row can be missed if
-    /// the delay between its timestamp and its becoming visible exceeds this overlap plus the
-    /// safety lag.
+    /// Number of seconds before the last read position that are read again at each poll and after a
+    /// restart. A row can be missed if it becomes visible later than this overlap plus
+    /// `snow.source.safety.lag.seconds` after its timestamp.
     "snow.source.overlap.seconds" as OVERLAP: between(0, 86_400), Some("2"), High;
-    /// Time to wait after a second has ended, on the instance's clock, before reading its rows.
+    /// Delay before rows are read. Rows with a given timestamp are read only this long after that
+    /// second has ended on the instance's clock.
     "snow.source.safety.lag.seconds" as SAFETY_LAG: between(0, 86_400), Some("1"), Medium;
-    /// Expected number of rows per table that are tracked for deduplication, with a hash of 16
-    /// bytes each. This is a soft limit: all rows inside the overlap are tracked, and a metric
-    /// reports the excess. Rows outside the overlap are not tracked.
+    /// Expected number of rows per table that are remembered to suppress duplicates, with a hash of
+    /// 16 bytes each. This is a soft limit: all rows within `snow.source.overlap.seconds` are
+    /// remembered, and a metric reports the excess. Older rows are not remembered.
     "snow.source.dedup.window.records" as DEDUP_WINDOW: between(1, i64::MAX), Some("50000"), Low;
     /// Handling of a row without a usable timestamp or ID, or one that exceeds
     /// `snow.http.max.response.bytes`. A full page of rows without a timestamp or ID always fails
     /// the task.
     "snow.source.bad.row.behavior" as BAD_ROW: Choice(&["fail", "skip"]), Some("fail"), Low;
-    /// Whether to check the time zone, query and columns at startup. The time zone and query are
-    /// always checked against the first rows.
+    /// Whether to check the time zone, query and columns at startup. Even if false, the time zone
+    /// and query are checked when the first rows are read.
     "snow.source.startup.probe" as STARTUP_PROBE: Boolean, Some("true"), Low;
     /// Whether a row is delivered as a map, a struct of optional strings, or a struct defined by
     /// `snow.source.typed.fields`.
     "snow.source.schema.mode" as SCHEMA_MODE:
         Choice(&["schemaless", "strings", "typed"]), Some("schemaless"), Medium;
-    /// Items of the form `column:type`. The types are string, int8, int16, int32, int64, float32,
-    /// float64, boolean, bytes, timestamp, date, time, decimal (two places) and decimal(places).
+    /// Column types for `typed` schema mode, as items of the form `column:type`. The types are
+    /// string, int8, int16, int32, int64, float32, float64, boolean, bytes, timestamp, date, time,
+    /// decimal (two places) and decimal(places).
     "snow.source.typed.fields" as TYPED_FIELDS: List, Some(""), Low;
     /// Handling of rows that do not match the schema in `typed` mode. `backward` adds an undeclared
     /// column as a string. `permissive` also replaces a value of the wrong type with null.
     "snow.source.schema.evolution" as EVOLUTION:
         Choice(&["fail", "backward", "permissive"]), Some("fail"), Low;
-    /// Whether to wrap each row in an envelope as `after`. Data streams require the envelope.
+    /// Whether each record is a change event envelope with the row in its `after` field. Data
+    /// streams require the envelope.
     "snow.source.emit.envelope" as ENVELOPE: Boolean, Some("false"), Medium;
-    /// Set by the connector: the aliases assigned to a task.
+    /// Aliases of the tables that a task reads. The connector sets this key in task configurations.
     "snow.task.tables" as TASK_TABLES: List, Some(""), Low;
-    /// Ignored: OSO's connector sets it in task configurations.
+    /// Ignored. The key is accepted because OSO's ServiceNow connector sets it in task
+    /// configurations.
     "snow.task.id": Text, Some(""), Low;
 }

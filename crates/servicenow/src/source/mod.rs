@@ -1,6 +1,10 @@
-//! The source. For each table, a `reader` requests the `window`s that a `sweep` chooses. `feeds`
-//! alternates between the readers of changes, deletes and a snapshot. The `task` creates records
-//! from the rows that `dedup` has not seen. It may use the modules at the crate root, but not `sink`.
+//! The source connector, which polls ServiceNow tables.
+//!
+//! For each table, `sweep` chooses the next range of rows (a `window`), and `reader` requests it.
+//! `feeds` alternates between the readers of changed rows, deleted rows and a snapshot. `dedup`
+//! drops rows that were already emitted, and `task` converts the rest into records.
+//!
+//! This module may import from the modules at the crate root, but not from `sink`.
 
 mod assignment;
 mod connector;

@@ -35,11 +35,10 @@ pub(super) fn wanted(
     Ok(Some(offset))
 }
 
-/// Compares two offsets of a table. `left` is greater if it is ahead in reading either changed rows
-/// or deletes.
+/// Compares two offsets of a table. `left` is greater if it has read further in either the changed
+/// rows or the deletes.
 ///
-/// Returns `None` if the offsets have different fingerprints, which means that they were stored for
-/// different queries.
+/// Returns `None` if the offsets were stored for different queries.
 pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Ordering> {
     fn cursor<'a>(offset: &'a SourceOffset, prefix: &str) -> Option<(&'a str, bool, &'a str)> {
         let id = offset.text(&format!("{prefix}sys_id")).unwrap_or_default();
@@ -50,8 +49,10 @@ pub(super) fn compare(left: &SourceOffset, right: &SourceOffset) -> Option<Order
     (left.text("fingerprint") == right.text("fingerprint")).then_some(order)
 }
 
-/// Builds the plan that describes an accepted offset move. It does not count the records of a
-/// rewind, because the instance keeps only the current version of each row.
+/// Builds the summary that shows an operator the effect of moving a table's offset.
+///
+/// For a move backwards, the summary has no count of repeated records, because ServiceNow keeps
+/// only the current version of each row.
 pub(super) fn described(table: &Table, offset: Option<SourceOffset>, skips: bool) -> MovePlan {
     let (name, overlap) = (&table.name, table.overlap);
     let time = offset.as_ref().and_then(|it| it.text("timestamp"));

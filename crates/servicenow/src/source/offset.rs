@@ -1,4 +1,5 @@
-//! The offset of a table, and the partition that it is stored under.
+//! The stored read position (offset) of a ServiceNow table, and the Kafka Connect source partition
+//! that serves as its key.
 
 use highwater_connector::{Position, SourceOffset, SourcePartition};
 
@@ -28,15 +29,15 @@ pub(super) const FIELDS: [&str; 18] = [
     "snapshot_sys_id",
 ];
 
-/// The offset version that is compatible with OSO's connector.
+/// The offset format version that is compatible with OSO's ServiceNow connector.
 const VERSION: &str = "1";
 
-/// The offset version used when the offset has fields that release 0.1.0 would silently drop (rule
-/// P9).
+/// The format version of an offset that uses fields unknown to release 0.1.0. That release rejects
+/// this version, so it cannot silently drop those fields.
 const EXTENDED_VERSION: &str = "2";
 
-/// The phase of a table: still backfilling, or caught up. The table is read in the same way in both
-/// phases.
+/// Tells whether a table's reader is still working through older rows or has caught up. The phase
+/// is only reported; it does not change how the table is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Phase {
     #[default]
@@ -84,7 +85,8 @@ pub(crate) struct Snapshot {
     pub(crate) range: Range,
     pub(crate) state: SnapshotState,
     pub(crate) rows: u64,
-    /// The minimum number of rows that access rules hid from this snapshot.
+    /// A lower bound on the number of rows that this snapshot could not read because of ServiceNow
+    /// access rules.
     pub(crate) hidden_rows: usize,
     /// The reason why the snapshot failed, if it did.
     pub(crate) reason: String,
@@ -143,8 +145,8 @@ pub(crate) struct Offset {
     pub(super) cursor: Option<Cursor>,
     pub(super) phase: Phase,
     fingerprint: String,
-    /// The minimum number of rows that access rules have hidden since the last complete snapshot
-    /// began.
+    /// A lower bound on the number of rows that ServiceNow access rules have hidden from the
+    /// source. The count restarts with each completed snapshot of the whole table.
     pub(super) hidden_rows: usize,
     /// The timestamp and ID of the newest `sys_audit_delete` row that was emitted.
     pub(super) deletes: Option<Cursor>,
@@ -165,7 +167,8 @@ impl Offset {
         }
     }
 
-    /// Parses a stored offset, which must have the `expected` fingerprint.
+    /// Parses a stored offset. Fails unless the offset's fingerprint, a hash of the table name and
+    /// query, equals `expected`.
     pub(crate) fn parse(stored: &SourceOffset, expected: &str) -> Result<Self, String> {
         let text =
             |field| stored.text(field).ok_or(format!("{field} is missing or is not a string"));
@@ -255,7 +258,8 @@ fn write_cursor(offset: &mut SourceOffset, prefix: &str, cursor: Option<&Cursor>
     }
 }
 
-/// Returns the position at which reading begins after a restart.
+/// Returns the position at which reading begins after a restart. This is the stored position moved
+/// back by the configured overlap, or the table's start time if nothing is stored.
 pub(super) fn resumption(table: &Table, stored: Option<&Cursor>) -> RowBoundary {
     let before_start = table.start.minus(1);
     match stored {

@@ -18,8 +18,8 @@ use crate::error::Error;
 use crate::query::{escaped, is_literal};
 use crate::row::Row;
 
-/// A row with its sort position. It is kept as JSON text, which needs far less memory than parsed
-/// cells.
+/// A row with its timestamp and ID, which give its position in the sort order. The row is kept as
+/// JSON text, which needs far less memory than parsed cells.
 #[derive(Debug)]
 pub(crate) struct PositionedRow {
     pub(crate) cursor: Cursor,
@@ -34,7 +34,7 @@ impl PositionedRow {
 }
 
 pub(super) struct Page {
-    /// The page's rows, without the skipped ones.
+    /// The page's rows, except invalid rows that were skipped under `snow.source.bad.row.behavior`.
     pub(super) rows: Vec<PositionedRow>,
     pub(super) evidence: Evidence,
     /// The reason why the page's first skipped row was skipped.
@@ -43,7 +43,8 @@ pub(super) struct Page {
     pub(super) missing: BTreeMap<String, usize>,
 }
 
-/// The size of a page request, and whether it includes a count.
+/// The options of a request for one page of rows: the page size, and whether to ask for the total
+/// number of matching rows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageRequest {
     pub(super) limit: usize,
@@ -70,8 +71,11 @@ pub(super) async fn fetch(
     place(texts, table, window, evidence).await.map_err(Fault::Fatal)
 }
 
-/// Sends a list request. If a gateway removed the count header, a second request counts the rows of
-/// the query `counted`, if one is given.
+/// Sends a request that lists rows. `counted` is the request's query if the caller also needs the
+/// total number of matching rows.
+///
+/// That number normally comes from the `X-Total-Count` header, but a gateway may remove the header.
+/// The rows are then counted with a separate request, and the list request is repeated.
 async fn list(
     client: &Client,
     table: &Table,
@@ -99,8 +103,10 @@ pub(super) async fn hidden_rows(
     Ok(answer.count.unwrap_or(0).min(limit).saturating_sub(answer.row_texts()?.len()))
 }
 
-/// Checks whether the first row of a range exceeds the response size limit on its own. If so,
-/// returns an error, or a page that skips the row if the settings allow that.
+/// Handles a response that exceeds the size limit although only one row was requested.
+///
+/// If the first row of `window` is itself too large and bad rows may be skipped, returns a page
+/// that skips the row. Otherwise returns an error.
 pub(super) async fn oversized(
     client: &Client,
     table: &Table,

@@ -25,14 +25,16 @@ use crate::query::is_literal;
 /// Interval at which a table's time zone and query are validated again.
 ///
 /// A switch to daylight saving time could make queries skip an hour of rows. The interval is
-/// shorter than an hour, so the switch is detected at the first row after it.
+/// shorter than an hour, so validation runs again before the first row after the skipped hour is
+/// emitted.
 const VALIDATION_TTL: Duration = Duration::from_secs(600);
 
-/// Number of successful pages after which a reduced page limit is doubled.
+/// The number of successful page requests after which the page size is doubled, if a failure has
+/// reduced it below the configured size.
 const RECOVERY: u32 = 16;
 
-/// Tolerated clock skew between the instance's nodes, in seconds. A row's timestamp may be this far
-/// ahead.
+/// The tolerated clock difference between the nodes of a ServiceNow instance, in seconds. A row's
+/// timestamp may be this far ahead of the instance's reported time.
 const SKEW: i64 = 60;
 
 /// A table's read status.
@@ -47,10 +49,13 @@ pub(crate) struct Reader {
     client: Arc<Client>,
     pub(super) table: Arc<Table>,
     counters: Counters,
-    /// The position up to which reading is final. Earlier rows are not read again.
+    /// The position in the table's sort order at which the next poll starts. Rows before it are
+    /// never read again.
     settled: RowBoundary,
-    /// The timestamp of the newest row found. Each poll queries again from here, which is cheap
-    /// while the range is empty and finds rows that become visible late.
+    /// The timestamp of the newest row found so far.
+    ///
+    /// Later polls keep querying the time after this timestamp, even if it was empty before, so
+    /// that they find rows that became visible late. The query is cheap while no newer rows exist.
     anchor: Option<Second>,
     horizon: Second,
     sweep: Sweep,
@@ -58,20 +63,24 @@ pub(crate) struct Reader {
     /// page must be requested again.
     verdict: PageOutcome,
     ask: PageRequest,
-    /// Whether the current poll omits row counts, and requests one only if a page is inconclusive
-    /// without it.
+    /// True if the current poll avoids requesting the total row count, because a query with a count
+    /// was too slow. A count is still requested when a page does not show whether more rows follow.
     spares_counts: bool,
     good_pages: u32,
     dedup: Dedup,
     vetted: Option<Instant>,
-    /// The time at which validation last found the table empty. `None` once a row has arrived.
+    /// The time of the last validation attempt that found no row to test the time zone and query
+    /// with. `None` once validation has succeeded.
     probed_in_vain: Option<Instant>,
     /// Configured columns that have not appeared in any row yet.
     unseen_columns: Vec<String>,
     /// The timestamp up to which rows hidden by access rules have been counted.
     counted_until: Option<Second>,
-    /// The page that was last checked for hidden rows. An idle table returns the same page at every
-    /// poll, which needs no second check.
+    /// The start position, row count and total count of the page that was last checked for hidden
+    /// rows.
+    ///
+    /// An idle table returns the same page at every poll. These values let the reader skip the
+    /// repeated check.
     last_checked: Option<(RowBoundary, usize, Option<usize>)>,
     pub(super) standing: watch::Sender<ReadStatus>,
 }
@@ -171,8 +180,8 @@ impl Reader {
         Ok(if has_caught_up { self.table.interval } else { Duration::ZERO })
     }
 
-    /// Begins the next poll. Returns false if the instance's clock has not advanced by a second
-    /// yet.
+    /// Begins the next poll. Returns false without doing so if ServiceNow's clock is still in the
+    /// same second as at the previous poll.
     pub(super) async fn sweep_again(&mut self) -> Result<bool, Error> {
         if self.horizon_now()? == self.horizon {
             return Ok(false);
@@ -183,7 +192,8 @@ impl Reader {
         self.begin_sweep().map(|()| true)
     }
 
-    /// Returns the unseen rows of the next page, or `None` at the end of the current poll.
+    /// Fetches the next page and returns its rows, except those that were already emitted. Returns
+    /// `None` at the end of the current poll.
     pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<PositionedRow>>, Error> {
         let Some((window, page)) = self.vetted_page().await? else { return Ok(None) };
         self.check_columns(&page)?;
@@ -234,9 +244,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Counts the rows that access rules hid between `from` and the new read position. A short page
-    /// does not prove hidden rows, because the instance may cap the page size, and rows can change
-    /// during a request.
+    /// Returns the number of rows that ServiceNow access rules hid between `from` and the new read
+    /// position.
+    ///
+    /// The number is confirmed with a separate request, because a short page does not prove that
+    /// rows were hidden. ServiceNow may cap the page size, and rows can change during a request.
     async fn count_hidden(&mut self, from: RowBoundary, evidence: &Evidence) -> usize {
         let (&Evidence { limit, rows, count, .. }, to) = (evidence, self.sweep.from.clone());
         let expected = count.map_or(limit, |count| count.min(limit));
@@ -322,8 +334,9 @@ impl Reader {
         Ok(None)
     }
 
-    /// Reduces the page size after a response that was too large, and the time range after a query
-    /// that was too slow. Returns false if neither can be reduced.
+    /// Makes the next request smaller after a failure: fewer rows if the response was too large, or
+    /// a shorter time range if the query was too slow. Returns false if the request cannot be made
+    /// smaller.
     fn ask_for_less(&mut self, fault: &Fault, can_shrink: bool, is_repeat: bool) -> bool {
         let (is_narrowed, shrinks) = match fault {
             Fault::Cancelled(_) => {

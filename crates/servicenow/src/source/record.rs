@@ -19,8 +19,8 @@ use crate::row::Row;
 const ENVELOPE: [&str; 5] = ["before", "after", "source", "op", "ts_ms"];
 const SOURCE: [&str; 2] = ["table", "instance"];
 
-/// The record builder of a table. Each schema is created once, because converters cache schemas by
-/// identity.
+/// Builds the Kafka Connect records for one table's rows. It reuses its `Schema` objects, because
+/// converters cache their work for each schema object.
 pub(super) struct Records {
     table: Arc<Table>,
     generation: Generation,
@@ -28,7 +28,8 @@ pub(super) struct Records {
     text: Schema,
     number: Schema,
     source: Schema,
-    /// The envelope schema, with the version of the row schema that it contains.
+    /// The cached schema of the change event envelope, paired with the version of the row schema
+    /// that it was built from.
     envelope: Option<(u16, Schema)>,
 }
 

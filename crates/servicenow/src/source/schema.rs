@@ -1,4 +1,5 @@
-//! Converts a row into a value: a map, or a struct whose schema grows as new columns appear.
+//! Converts a ServiceNow row into a record value. The value is either a map, or a struct whose
+//! schema gains a field for each new column.
 
 use highwater_connector::{Config, Problem, Schema, SchemaAndValue, Struct, Type, Value};
 use indexmap::IndexMap;
@@ -9,8 +10,8 @@ use super::{keys, typed};
 use crate::keys::{choice, needed};
 use crate::row::{Row, stored};
 
-/// Prefix of schema names. It matches OSO's connector, so that existing schema registry subjects
-/// stay valid.
+/// The prefix of record schema names. OSO's ServiceNow connector uses the same prefix, so schema
+/// registry subjects stay valid after a migration from it.
 pub(super) const NAMESPACE: &str = "sh.oso.servicenow";
 
 /// Maximum number of fields in a struct.
@@ -106,7 +107,8 @@ impl RowSchema {
         structure(self.schema(table), values)
     }
 
-    /// Returns the index and value of a field, adding the field to the schema if it is new.
+    /// Converts a cell to the type of the schema field `name`. Returns the field's index and the
+    /// converted value. An unknown field is first added to the schema as a string.
     fn field(&mut self, name: &str, cell: &Json) -> Result<(usize, Value), String> {
         if !self.fields.contains_key(name) && self.fields.len() < WIDEST {
             self.fields.insert(name.to_owned(), Schema::new(Type::String).optional(true));
@@ -149,13 +151,15 @@ pub(super) fn structure(
     Ok(SchemaAndValue::of(schema.clone(), filled.into()))
 }
 
-/// Returns a cell's display value if `display.value=true` applies to its column.
+/// Returns a cell's display value if the table is configured with `display.value=true`. Returns
+/// `None` for the timestamp, ID and `sys_mod_count` columns, which keep their stored values.
 fn displayed<'a>(column: &str, cell: &'a Json, table: &Table) -> Option<&'a Json> {
     let is_replaced = table.cells == Cells::Displayed && !table.version_columns().contains(&column);
     cell.get("display_value").filter(|it| is_replaced && !it.is_null())
 }
 
-/// Converts a cell for a schemaless map, in the same form as OSO's connector.
+/// Converts a cell into a value of a schemaless record, in the format that OSO's ServiceNow
+/// connector writes.
 fn shown_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
     let is_bare = cell["display_value"].is_null() && cell["link"].is_null();
     if is_bare || table.cells == Cells::Displayed {
@@ -164,8 +168,8 @@ fn shown_as_oso(column: &str, cell: &Json, table: &Table) -> Value {
     Value::map(["value", "display_value", "link"].map(|it| (Value::text(it), plain(&cell[it]))))
 }
 
-/// Returns a cell's value for a schemaless map. For `display.value=true` the request asks for both
-/// values, so this keeps only the display value.
+/// Converts a cell into a value of a schemaless record. With `display.value=true`, the response
+/// contains both the stored and the display value, and only the display value is kept.
 fn shown(column: &str, cell: &Json, table: &Table) -> Value {
     match (cell.get("display_value").filter(|_| table.cells == Cells::Displayed), cell.get("link"))
     {

@@ -1,25 +1,31 @@
-//! Chooses the row ranges to request in one pass over a table, up to a fixed timestamp. The read
-//! position advances only past ranges that are proven to be completely read. No I/O.
+//! Chooses the row ranges to request in one pass over a table, up to a fixed timestamp. This module
+//! does no I/O.
 //!
-//! The instance sorts, applies the limit, and only then removes the rows that the user may not see
-//! (KB3047115). A page is therefore complete up to its last row, but a short or empty page says
-//! nothing about later rows. Only the count taken before access rules can prove that no rows
-//! follow.
+//! The read position advances past a range only when a response proves that the range was read
+//! completely. ServiceNow sorts the rows, applies the page limit, and only then removes the rows
+//! that the user may not see (support article KB3047115).
+//!
+//! A page is therefore complete up to its last row, but a short or empty page says nothing about
+//! later rows. Only the total row count, which includes hidden rows, can prove that no rows follow.
 
 use super::window::{RowBoundary, Window};
 use crate::clock::Second;
 use crate::error::Error;
 
-/// The largest page size that the instance is assumed to honour. It may silently cap a larger one,
-/// so an empty page proves nothing beyond this many rows.
+/// The largest page size that ServiceNow is assumed not to reduce silently.
+///
+/// An empty page proves that all rows of a range are hidden only if the range has at most this many
+/// rows.
 const TRUSTED_PAGE: usize = 1_000;
 
-/// Maximum page size for a range of rows that cannot be split further. This is the API's default
-/// limit.
+/// Maximum number of rows requested in one page. Pages grow to this size only when a range of rows
+/// cannot be split further. The value is the Table API's default limit.
 const LONGEST_PAGE: usize = 10_000;
 
-/// Number of query ranges without rows after which a reduced time range is doubled in width.
-/// `FILLED_WINDOWS` is the corresponding number for ranges that contain rows.
+/// The number of successful queries after which an empty result doubles the time range of queries,
+/// once a slow query has shortened it.
+///
+/// If the latest query returned rows, `FILLED_WINDOWS` applies instead.
 const EMPTY_WINDOWS: u32 = 2;
 const FILLED_WINDOWS: u32 = 16;
 
@@ -35,15 +41,16 @@ pub(super) struct Evidence {
     pub(super) reach: Option<RowBoundary>,
 }
 
-/// The result of evaluating a page.
+/// The effect of a page response on the read position, which determines the next request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PageOutcome {
     /// Part or all of the queried range has been read.
     Advanced,
-    /// The page must be requested again with a row count, to tell hidden rows from the end of the
-    /// range.
+    /// The page was empty, so it must be requested again with a total row count. The count shows
+    /// whether the range is really empty or its rows are hidden by access rules.
     Uncounted,
-    /// The range was split in two, and its first half is read next.
+    /// The range has more hidden rows than fit in one page, so it was split in two. Its first half
+    /// is read next.
     Halved,
     /// The range cannot be split, and must be read again with this page size.
     NeedsLimit(usize),
@@ -53,16 +60,17 @@ pub(super) enum PageOutcome {
 pub(super) struct Sweep {
     /// The position before which everything has been read.
     pub(super) from: RowBoundary,
-    /// The upper bounds of the ranges still to read, as a stack. The bottom is the end of the poll,
-    /// and each split adds a nearer bound.
+    /// A stack of the upper bounds of the row ranges that remain to be read. The bottom entry is
+    /// the end of the poll. Splitting a range pushes its midpoint.
     ends: Vec<RowBoundary>,
-    /// The page size that the instance is known to honour: [`TRUSTED_PAGE`], or the largest page
-    /// received if that is larger.
+    /// The largest page size that ServiceNow is known not to reduce. It starts at [`TRUSTED_PAGE`],
+    /// and grows if a larger page is received.
     trusted: usize,
     /// Maximum width of a query range in seconds. It is set once the instance has cancelled a
     /// query.
     width: Option<i64>,
-    /// Number of ranges read since the width last changed.
+    /// The number of successful queries that count toward doubling `width`, the maximum time range
+    /// of a query.
     successes: u32,
 }
 
@@ -87,9 +95,11 @@ impl Sweep {
         Some(Window { from: self.from.clone(), to })
     }
 
-    /// Reduces the width of this and later query ranges to a quarter. A smaller page would not
-    /// help, because without an index the instance sorts the whole range. Returns false if the
-    /// range is already one second wide.
+    /// Shortens the time range of this and later queries to a quarter. Returns false if the range
+    /// is already one second.
+    ///
+    /// Requesting fewer rows would not speed up a slow query, because without an index ServiceNow
+    /// sorts the whole range.
     pub(super) fn narrow(&mut self) -> bool {
         let width = self.window().map_or(0, |it| it.to.second().0 - it.from.next_second().0 + 1);
         if width > 1 {
@@ -100,8 +110,8 @@ impl Sweep {
 
     /// Widens the time range of queries again after successful reads.
     ///
-    /// The range grows quickly while queries return no rows. Otherwise it grows slowly, because
-    /// each cancelled query uses up a whole transaction quota.
+    /// The range grows quickly while queries return no rows. Otherwise it grows slowly, because a
+    /// query that is too wide runs for ServiceNow's whole time limit before it is cancelled.
     fn widen(&mut self, is_empty: bool) {
         self.successes = self.successes.saturating_add(1);
         if self.successes >= if is_empty { EMPTY_WINDOWS } else { FILLED_WINDOWS } {

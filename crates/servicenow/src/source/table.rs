@@ -33,7 +33,8 @@ pub(crate) enum Cells {
 pub(crate) struct Range {
     pub(crate) since: Second,
     pub(crate) until: Option<Second>,
-    /// An encoded query that applies in addition to the table's.
+    /// A ServiceNow encoded query that snapshot rows must match, in addition to the table's
+    /// configured query.
     pub(crate) condition: String,
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) topic: Arc<str>,
     pub(crate) start: Second,
-    /// The last second to read; `None` to keep polling.
+    /// The latest row timestamp to read, or `None` to keep polling indefinitely.
     pub(super) end: Option<Second>,
     pub(crate) time_column: String,
     pub(crate) id_column: String,
@@ -71,11 +72,11 @@ pub(crate) struct Table {
     pub(crate) probes: bool,
     pub(super) mode: Mode,
     pub(crate) has_envelope: bool,
-    /// Whether records have exactly the format of OSO's connector. Configuring OSO's class name
-    /// selects this.
+    /// True if records have exactly the same format as those of OSO's ServiceNow connector. This is
+    /// the case when the configuration uses OSO's connector class name.
     pub(crate) has_oso_shapes: bool,
-    /// The tables, this one and its configured children, whose deletes are emitted. Empty if
-    /// deletes are off.
+    /// The names of the tables whose deletes are emitted: this table and its configured child
+    /// tables. Empty if deletes are disabled.
     pub(super) deleted_classes: Vec<String>,
 }
 
@@ -114,8 +115,8 @@ impl Table {
         Ok(tables)
     }
 
-    /// Parses the settings of the first table in a configuration. The worker gives each reader a
-    /// configuration with only one table.
+    /// Parses the settings of the first table in a configuration. The configuration that the worker
+    /// gives to a running source task assigns it only one table.
     pub(crate) fn first(config: &Config) -> Result<Self, Problem> {
         let aliases = [config.list(keys::TASK_TABLES), config.list(keys::TABLES)].concat();
         Self::read(config, aliases.first().unwrap_or(&""))
@@ -205,8 +206,8 @@ impl Table {
         })
     }
 
-    /// Returns the table settings with which a snapshot reads `range`. These settings reread no
-    /// earlier rows, so an interrupted snapshot resumes right after its last row.
+    /// Returns the table settings with which a snapshot reads `range`. They have no overlap period,
+    /// so an interrupted snapshot resumes right after its last row.
     pub(super) fn snapshot(&self, range: &Range) -> Result<Self, Problem> {
         let condition =
             BaseQuery::parse(&range.condition).map_err(|why| Problem::new("--where", why))?;
@@ -252,7 +253,8 @@ impl Table {
             .with("sysparm_exclude_reference_link", self.excludes_links)
     }
 
-    /// Adds the table's query category and domain scope, so that all requests see the same rows.
+    /// Adds the table's `query.category` and `query.domain` settings to a request, so that all
+    /// requests for the table see the same rows.
     pub(crate) fn scoped(&self, call: Call) -> Call {
         call.with("sysparm_query_category", &self.category)
             .with("sysparm_query_no_domain", if self.keeps_domain { "" } else { "true" })
@@ -284,9 +286,10 @@ fn fingerprint(table: &str, query: &str, keeps_domain: bool) -> String {
     format!("sha256:{}", hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
 }
 
-/// Rejects per-table keys whose alias is not in `snow.tables`, because a mistyped alias would
-/// silently have no effect. If such an alias has a table name, it counts as disabled instead, as in
-/// OSO's connector.
+/// Rejects `snow.table.<alias>.*` keys whose alias is not listed in `snow.tables`, because a
+/// mistyped alias would silently have no effect.
+///
+/// An unlisted alias that has a `name` key is accepted as a disabled table, as in OSO's connector.
 fn check_aliases(config: &Config, aliases: &[&str]) -> Result<(), Problem> {
     let is_of = |key: &str, alias: &str| {
         let rest = key.strip_prefix(&format!("{PREFIX}{alias}."));

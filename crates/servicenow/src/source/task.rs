@@ -32,8 +32,8 @@ use crate::query::is_literal;
 /// Maximum time that a poll waits for a page.
 const POLL: Duration = Duration::from_millis(150);
 
-/// Maximum time that a start waits for the table's validation, so that obvious errors are reported
-/// when the connector is created.
+/// Maximum time that starting a task waits for the table's validation. The wait lets obvious
+/// configuration errors be reported when the connector is created.
 const PROBE: Duration = Duration::from_secs(2);
 
 /// Maximum number of records in one poll.
@@ -57,7 +57,8 @@ struct Run {
     feeds: JoinSet<()>,
     /// The read status of the table's inserts and updates.
     standing: watch::Receiver<ReadStatus>,
-    /// The table settings and read status of each feed: changes, deletes or snapshot.
+    /// The table's readers. Each entry gives what the reader reads (changes, deletes or a
+    /// snapshot), its table settings and its current status.
     readers: Vec<(Feed, Arc<Table>, watch::Receiver<ReadStatus>)>,
     config_warnings: Vec<Finding>,
     events: mpsc::Receiver<Result<Event, Error>>,
@@ -118,8 +119,8 @@ impl Run {
         Ok(())
     }
 
-    /// Copies the counts of rows hidden by access rules into the offset, because a restart does not
-    /// read those rows again.
+    /// Copies the number of rows that ServiceNow access rules have hidden into the offset. The
+    /// number would otherwise be lost at a restart, which does not count those rows again.
     fn count_hidden(&mut self) {
         let Offset { cursor, hidden_rows, snapshot, .. } = &mut self.emitted;
         for (feed, _, standing) in &self.readers {
@@ -147,7 +148,7 @@ impl Run {
         }
     }
 
-    /// Returns the offset after a row of the current page.
+    /// Returns the offset to store once `row`, a row of the current page, has been emitted.
     fn after(&self, row: &PositionedRow) -> Offset {
         let mut offset = self.emitted.clone();
         let cursor = match (self.feed, &mut offset.snapshot) {
@@ -168,8 +169,8 @@ impl Run {
         offset
     }
 
-    /// Converts the current page's rows into records. The rows before an invalid one are delivered,
-    /// and the next poll fails at that row.
+    /// Converts the current page's rows into records. If a row is invalid, the rows before it are
+    /// returned, and the next call fails at that row.
     fn items(&mut self) -> Result<Vec<SourceItem>, Error> {
         let mut items = Vec::new();
         let repeats_from = resumption(&self.table, self.stored.cursor.as_ref()).next_second();
@@ -186,8 +187,10 @@ impl Run {
         Ok(items)
     }
 
-    /// Returns the rows and columns that each reader could not deliver. Hidden rows, including
-    /// those of a snapshot, are all counted under the reader of changes.
+    /// Returns, for each reader, the rows and columns that it could not deliver.
+    ///
+    /// Rows that access rules hid from a snapshot are included in the entry for the table's changed
+    /// rows, not in the snapshot's entry.
     fn omissions(&self) -> impl Iterator<Item = (&Table, Omissions)> {
         self.readers.iter().map(|(feed, table, standing)| {
             let own = standing.borrow().omissions.clone();
@@ -271,7 +274,7 @@ impl SourceTask for TableTask {
         run.items().map_err(|error| self.table.failure(&error))
     }
 
-    /// Does nothing, because the instance keeps no state for a reader.
+    /// Does nothing, because ServiceNow does not need to be told which rows have been committed.
     async fn committed(&mut self, _: &dyn Position) -> Result<(), ConnectorError> {
         Ok(())
     }

@@ -64,8 +64,8 @@ pub(crate) fn value(schema: &Schema, text: &str) -> Option<Value> {
     }
 }
 
-/// Parses a number whose commas may separate thousands. Rejects a decimal comma, so that it is not
-/// mistaken for a separator.
+/// Parses a decimal number that may use commas as thousands separators, such as `1,234.5`. Rejects
+/// a decimal comma, as in `1,5`, which would otherwise be read as 15.
 fn number(text: &str) -> Option<Decimal> {
     let (whole, behind) = text.split_once('.').unwrap_or((text, ""));
     let is_grouped =

@@ -1,6 +1,8 @@
-//! Detects what the instance does not report: that it reads times in another zone, drops a query
-//! term, or hides a column. Each test uses a known row, the witness, and so needs no permission
-//! beyond reading the table.
+//! Detects three problems that ServiceNow does not report: query times read in another time zone,
+//! ignored query terms, and hidden columns.
+//!
+//! Each test queries a row that is known to exist (the witness), so it needs only permission to
+//! read the table.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +23,8 @@ use crate::row::Row;
 /// Number of rows that are sampled to find one known row for the validation queries.
 const SAMPLE: usize = 20;
 
-/// Timeout for counting hidden rows, so that a large table does not fail the whole health check.
+/// Timeout for counting the rows that access rules hide. If a large table exceeds it, the count is
+/// skipped so that the rest of the health check can finish.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Maximum offset of a time zone from UTC, in quarter hours.
@@ -34,8 +37,8 @@ pub(super) struct TableValidator<'a> {
 }
 
 impl TableValidator<'_> {
-    /// Returns some rows of the table, ignoring its query. Falls back to one row if more are too
-    /// large or slow.
+    /// Returns a sample of the table's rows, without applying the configured query. Retries with a
+    /// single row if the response is too large or too slow.
     pub(super) async fn sample(self) -> Result<Vec<Row>, Error> {
         let (mut backoff, mut limit) = (self.client.connection.retries.begin(), SAMPLE);
         loop {
@@ -52,8 +55,11 @@ impl TableValidator<'_> {
         }
     }
 
-    /// Validates the time zone and the query with [`Self::vet`], using a row from `sample`. If
-    /// `sample` is empty, as when access rules hide its rows, a much larger sample is fetched.
+    /// Validates the time zone and the query against one row from `sample`. Returns false if there
+    /// is no usable row or the test is inconclusive.
+    ///
+    /// If `sample` is empty, a much larger sample is fetched, because access rules may have hidden
+    /// the first rows.
     pub(super) async fn probe(self, sample: &[Row]) -> Result<bool, Error> {
         let Table { time_column, id_column, .. } = self.table;
         let sample = if sample.is_empty() { &self.cursors("", 50 * SAMPLE).await? } else { sample };
@@ -140,8 +146,8 @@ impl TableValidator<'_> {
         Ok(self.client.rows(&call).await?.0)
     }
 
-    /// Returns how many of the query's first rows are hidden by access rules, or 0 if that is
-    /// unknown.
+    /// Returns how many rows of the table's first page are hidden by ServiceNow access rules, or 0
+    /// if that cannot be determined.
     pub(super) async fn hidden_rows(self) -> usize {
         let (table, limit) = (self.table, self.table.batch_size.min(50 * SAMPLE));
         let terms = format!("{}>={}", table.time_column, table.start);
@@ -158,8 +164,8 @@ impl TableValidator<'_> {
         timeout(COUNT_TIMEOUT, check).await.ok().flatten().unwrap_or(0)
     }
 
-    /// Returns the columns that are in the table's dictionary but in no sampled row. Access rules
-    /// probably hide these columns.
+    /// Returns the columns that `sys_dictionary` lists for the table but that no sampled row
+    /// contains. Access rules probably hide these columns.
     ///
     /// The result is empty if a column list is configured, if the dictionary is unreadable, or if
     /// the table is a view.

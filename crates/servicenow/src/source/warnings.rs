@@ -1,4 +1,5 @@
-//! Conditions that do not stop a table, for the status and `highwater doctor`.
+//! Warnings about problems that do not stop a table from being read, such as hidden rows. They
+//! appear in the connector's status and in `highwater doctor`.
 
 use highwater_connector::{Config, Finding, Severity};
 
@@ -62,8 +63,10 @@ pub(super) fn hidden_columns(what: String, table: &Table) -> Finding {
     )
 }
 
-/// Returns the warnings about the connector's table aliases (rule U5). Only the first table's task
-/// reports them, so that each appears once.
+/// Returns warnings about problems with the table aliases in the connector's configuration.
+///
+/// Only the first table's task reports them, so that each warning appears once (rule U5 in
+/// `docs/reference/invariants.md`).
 pub(super) fn of_aliases(config: &Config, table: &Table) -> Vec<Finding> {
     let tables = Table::all(config).unwrap_or_default();
     if tables.first().is_none_or(|first| first.alias != table.alias) {

@@ -1,8 +1,9 @@
-//! Ranges of rows ordered by timestamp and ID, which can be written as query terms and split in
-//! half. No I/O.
+//! Ranges of rows, ordered by timestamp and ID. A range can be written as query terms and split in
+//! half. This module does no I/O.
 //!
-//! IDs are ordered by the database's collation, which is unknown. All collations agree on digits
-//! and lowercase letters, so this module draws no conclusions about other IDs.
+//! ServiceNow sorts IDs by its database's collation, which is unknown. All collations agree on
+//! digits and lowercase letters. This module therefore assumes no order for IDs with other
+//! characters.
 
 use std::cmp::Ordering;
 
@@ -31,8 +32,11 @@ pub(crate) enum RowBoundary {
 }
 
 impl RowBoundary {
-    /// Returns the boundary up to which reading is complete once `row` has been read. If IDs are
-    /// not unique, it lies before `row`, because more rows with the same ID may follow.
+    /// Returns the position in the sort order up to which the table is completely read once `row`
+    /// has been read.
+    ///
+    /// If IDs are not unique, the position is just before `row`, because more rows with the same ID
+    /// may follow.
     pub(super) fn at(row: &Cursor, table: &Table) -> Self {
         if table.has_unique_ids() { Self::After(row.clone()) } else { Self::Before(row.clone()) }
     }
@@ -53,7 +57,8 @@ impl RowBoundary {
         if let Self::Before(at) | Self::After(at) = self { Some(&at.id) } else { None }
     }
 
-    /// Returns whether `row` comes after this boundary, or `None` if that depends on the collation.
+    /// Returns whether `row` sorts after this boundary. Returns `None` if the answer depends on the
+    /// database's unknown collation, as it does for IDs with uppercase letters.
     pub(super) fn precedes(&self, row: &Cursor) -> Option<bool> {
         let is_plain =
             |id: &str| id.bytes().all(|it| it.is_ascii_digit() || it.is_ascii_lowercase());
@@ -75,8 +80,11 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Returns the query terms that select the range: the remaining IDs of its first second, and
-    /// the following seconds. One request reads both from one index range.
+    /// Returns the encoded query terms that select this range of rows. `time` and `id` are column
+    /// names.
+    ///
+    /// A range can start at an ID in the middle of a second. The terms select the rest of that
+    /// second and the following seconds together, so that ServiceNow scans only one index range.
     pub(super) fn terms(&self, time: &str, id: &str) -> String {
         let inside = |side: char, test: &str, Cursor { second, id: value }: &Cursor| {
             format!("{time}{side}={second}^{time}{side}{second}^OR{id}{test}{}", escaped(value))
@@ -96,8 +104,9 @@ impl Window {
     /// Returns a boundary that splits this range of rows in two, or `None` if the range cannot be
     /// split.
     ///
-    /// If the range starts just before an ID, the split follows the rows with that ID. Otherwise
-    /// the range is split at its middle second or, within a single second, at a middle ID.
+    /// If the range starts just before an ID, the first part contains only the rows with that ID
+    /// and timestamp. Otherwise the range is split at its middle second. A range within one second
+    /// is split at a middle ID.
     pub(super) fn middle(&self) -> Option<RowBoundary> {
         let (first, last) = (self.from.next_second(), self.to.second());
         match &self.from {
@@ -128,8 +137,8 @@ fn between(low: &str, high: Option<&str>) -> Option<String> {
     (middle > low).then(|| middle.iter().filter_map(|it| char::from_digit(*it, RADIX)).collect())
 }
 
-/// Converts an ID into base-36 digits. A character that is not such a digit, and all after it,
-/// become the highest digit.
+/// Converts a row ID into base-36 digits. If the ID has a character that is not a base-36 digit,
+/// that position and all later ones get the highest digit, 35.
 fn digits(id: &str) -> [u32; DIGITS] {
     let padded = id.chars().chain(std::iter::repeat('0'));
     let mut known = padded.map_while(|letter| letter.to_digit(RADIX)).fuse();

@@ -111,8 +111,8 @@ fn over_http(folder: &TempDir) -> World {
     world
 }
 
-/// Serves an instance that presents `server.pem` and requires the client certificate `client.pem`.
-/// Returns its port.
+/// Starts a simulated ServiceNow server with mutual TLS, and returns its port. The server presents
+/// `server.pem` and requires the client certificate `client.pem`.
 async fn with_mutual_tls(world: &World, folder: &TempDir) -> u16 {
     let [server, client] = ["server", "client"].map(|name| {
         let made = Certificate::self_signed(&["127.0.0.1", "acme.test"]);
@@ -142,8 +142,8 @@ async fn with_mutual_tls(world: &World, folder: &TempDir) -> u16 {
     port
 }
 
-/// Starts a proxy that tunnels `acme.test` to port `to`, only for the login `me:secret`. Returns
-/// its port.
+/// Starts an HTTP proxy and returns its port. The proxy requires the login `me:secret`, and
+/// forwards connections for `acme.test` to port `to`.
 async fn proxy(to: u16) -> u16 {
     let (listener, port) = listen().await;
     tokio::spawn(async move {

@@ -1,5 +1,5 @@
-//! Tests of the source and the sink against a simulated instance, on a paused clock that skips
-//! waits.
+//! Tests of the source and the sink against a simulated ServiceNow instance. They use a paused
+//! clock, so waits take no real time.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,5 @@
-//! Migration from Confluent's connectors: the translation, and the check after the cut-over.
+//! Tests of migrating from Confluent's connectors: translating their configuration, and comparing
+//! the topic with the table afterwards.
 
 use highwater_connector::{PropertyOutcome, SinkConnector as _, SourceConnector as _, Translation};
 use highwater_servicenow::ServiceNowSink;

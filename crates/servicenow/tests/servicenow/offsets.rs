@@ -1,4 +1,7 @@
-//! Offsets, source partitions and table assignment: invariants I7, I8 and I10.
+//! Tests that each offset belongs to exactly one table and query, and that each table is assigned
+//! to exactly one task.
+//!
+//! These are invariants I7, I8 and I10 in `testing/lint/docs/promises.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Rows and cells that the instance hides or sends in an unusual form.
+//! Tests of how the source handles rows and cells that ServiceNow hides or sends in an unusual
+//! form.
 
 use highwater_connector::SourceConnector as _;
 use highwater_servicenow_sim::row;
@@ -7,7 +8,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use crate::source_rig::{PAGE, Source, cell};
 use crate::world::{World, metric, wait};
 
-/// Replaces a text in all responses.
+/// Returns a simulated ServiceNow instance that replaces `from` with `to` in all responses.
 fn replacing(from: &'static str, to: &'static [u8]) -> World {
     World::meddled(
         1,

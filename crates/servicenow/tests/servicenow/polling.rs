@@ -1,4 +1,5 @@
-//! Specific reading scenarios: bugs reported against other connectors, and large data.
+//! Tests of polling a table: cases that were reported as bugs against other connectors, and large
+//! amounts of data.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The format of the record for a row.
+//! Tests of the format of the records that the source creates from rows.
 
 use highwater_connector::text::row_data;
 use highwater_connector::{Value, ValueRecord};

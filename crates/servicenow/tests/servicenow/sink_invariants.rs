@@ -1,4 +1,8 @@
-//! Sink invariants I12 to I17, and the naive rules that violate them. I18 is in `sink_mapping.rs`.
+//! Property tests of the sink's guarantees, such as ordered writes and no duplicate rows, under
+//! random faults and crashes.
+//!
+//! The guarantees are invariants I12 to I17 in `testing/lint/docs/promises.md`. Tests named
+//! `twin_*` show that naive implementations violate them.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -23,9 +27,10 @@ struct Schedule {
     batch: usize,
     by_key: bool,
     fault_rate: f64,
-    /// Maximum delay before the instance applies a request, within its transaction quota.
+    /// Maximum time in milliseconds by which the simulated instance delays applying a request. It
+    /// stays below ServiceNow's 60-second limit for a request.
     delay_ms: u64,
-    /// The target row of each record.
+    /// For each test record, the number of the ServiceNow row that it writes.
     rows: Vec<usize>,
     /// The crashes to simulate. Each tuple holds the number of requests before a commit, the number
     /// of requests between that commit and the crash, and the number of tasks after the restart.
@@ -59,7 +64,8 @@ impl Schedule {
         (world.clone(), Sink::new(&world, &keys))
     }
 
-    /// Produces updates that each set their row's `state` to the record's number.
+    /// Returns a simulated instance and a sink whose topic contains one update for each entry of
+    /// `rows`. Each update sets its row's `state` column to the record's index.
     fn updates(&self, keys: &str) -> (World, Sink) {
         let (world, mut sink) = self.sink(keys);
         (0..ROWS).for_each(|number| world.instance().write("incident", &id(number), row([]), 0));
@@ -81,7 +87,8 @@ impl Schedule {
         (world, sink)
     }
 
-    /// Runs the schedule. `look` is called after the commit before each crash, and at the end.
+    /// Runs the sink through this scenario's crashes until all records are written. The check
+    /// `look` is called before each crash, after offsets are committed, and once at the end.
     async fn play(
         &self,
         world: &World,
@@ -106,7 +113,8 @@ impl Schedule {
     }
 }
 
-/// Returns the record numbers in the order in which they took effect.
+/// Returns the indexes of the test records in the order in which the simulated instance applied
+/// their writes.
 fn effects(world: &World) -> Vec<usize> {
     world
         .instance()
@@ -205,7 +213,8 @@ fn i14_a_committed_record_is_applied_reported_or_a_dead_letter() {
     });
 }
 
-/// Runs the creates, asserts that no two rows share a value in `column`, and returns the row count.
+/// Runs a scenario in which every record creates a row, and asserts that no two rows have the same
+/// value in `column`. Returns the simulated instance and its row count.
 async fn made_once(
     schedule: &Schedule,
     keys: &str,

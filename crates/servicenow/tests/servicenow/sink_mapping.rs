@@ -1,4 +1,7 @@
-//! The mapping from records to requests, and invariant I18.
+//! Tests of how the sink converts records into requests, including its handling of system columns
+//! and nulls.
+//!
+//! That handling is invariant I18 in `testing/lint/docs/promises.md`.
 
 use highwater_servicenow_sim::row;
 use proptest::prelude::*;

@@ -1,4 +1,7 @@
-//! Writes that the instance accepts without applying them, hidden dictionaries, and import sets.
+//! Tests of how the sink interprets ServiceNow's responses.
+//!
+//! They cover successful responses to writes that were not stored, table definitions that the user
+//! may read only in part, and the results of Import Set API requests.
 
 use highwater_servicenow_sim::row;
 use serde_json::{Value, json};
@@ -13,7 +16,8 @@ fn world(switches: Value) -> World {
     world
 }
 
-/// Writes one record. Returns the error code, the classifications reported, and the warnings.
+/// Writes one record through the sink. Returns the task's error code, the `classification` of each
+/// report that the sink produced, and the task's warnings.
 async fn write(world: &World, keys: &str, record: &Value) -> (&'static str, Vec<Value>, String) {
     let mut sink = Sink::new(world, &format!("snow.sink.reporter.error.topic=errors; {keys}"));
     sink.produce(0, record);

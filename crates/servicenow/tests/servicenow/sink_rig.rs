@@ -1,4 +1,5 @@
-//! A minimal worker around a sink: a topic, committed offsets, dead letters and reports.
+//! A minimal Kafka Connect worker for testing the sink. It simulates the input topic, committed
+//! offsets, the dead-letter topic and the report topics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,8 @@ pub(crate) const REPORTED: &str = "behavior.on.api.errors=log; reporter.error.to
 #[derive(Default)]
 pub(crate) struct TestSinkContext {
     pub(crate) receipts: Mutex<Vec<Receipt>>,
-    /// The dead letters. `None` without a dead-letter topic.
+    /// The records that were sent to the dead-letter topic, or `None` if no such topic is
+    /// configured.
     pub(crate) dead_letters: Mutex<Option<Vec<LogRecord>>>,
     pub(crate) is_log_away: AtomicBool,
 }
@@ -88,7 +90,8 @@ impl Sink {
         }
     }
 
-    /// Appends a record given as `{key, value, headers}`. Its timestamp is older than any task.
+    /// Appends a record, given as JSON `{key, value, headers}`, to the input topic. Its timestamp
+    /// is 0, so the sink assumes that an earlier task may already have written it.
     pub(crate) fn produce(&mut self, partition: usize, record: &Json) -> &mut LogRecord {
         let from = TopicPartition::new("tickets", partition as i32);
         self.committed.entry(from.clone()).or_default();
@@ -140,7 +143,8 @@ impl Sink {
         Ok(())
     }
 
-    /// Revokes all partitions cleanly: drains, commits and closes them.
+    /// Takes all partitions away from the tasks, as in a clean rebalance. The tasks finish their
+    /// writes, commit their offsets and close the partitions.
     pub(crate) async fn revoke(&mut self) -> Result<(), ConnectorError> {
         for (task, accepted) in &mut self.tasks {
             let own = Vec::from_iter(accepted.keys().cloned());

@@ -1,4 +1,4 @@
-//! Snapshots, alone and together with changes, deletes and crashes.
+//! Tests of table snapshots, both alone and during concurrent changes, deletes and crashes.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
-//! Source invariants I1 to I6, I9 and I11, and the naive rules that violate them. I7, I8 and I10
-//! are in `offsets.rs`.
+//! Property tests of the source's guarantees, such as delivering every visible row, under random
+//! faults and crashes.
+//!
+//! The guarantees are invariants I1 to I6, I9 and I11 in `testing/lint/docs/promises.md`. Tests
+//! named `twin_*` show that naive implementations violate them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,7 +28,8 @@ fn records(source: &Source, table: &str) -> Vec<ValueRecord> {
     source.runs(table).into_iter().flat_map(|run| run.records).collect()
 }
 
-/// Returns true if the row's last record equals the row, cell by cell.
+/// Returns true if the last record that was emitted for `row` has the row's current value in every
+/// column.
 fn is_delivered(row: &Row, records: &[ValueRecord]) -> bool {
     let id = if row.contains_key("sys_id") { "sys_id" } else { "sla_sys_id" };
     let last = records.iter().rfind(|record| cell(record, id) == &*row[id]);
@@ -115,7 +119,7 @@ fn i3_a_restart_repeats_the_overlap_and_one_page_and_nothing_else_repeats() {
     });
 }
 
-/// Returns schedules with a crash after every few steps.
+/// Generates random test scenarios in which the source crashes after every few steps.
 fn crashing() -> impl Strategy<Value = Schedule> {
     (schedules(), 2..6_usize, 0..9_usize).prop_map(|(mut schedule, every, kept)| {
         let crash = |at: usize| Step::Crash {
@@ -146,7 +150,8 @@ fn version(record: &ValueRecord) -> String {
     format!("{:?}", record.value.value)
 }
 
-/// Checks that each run repeats only the overlap and the page after its stored offset.
+/// Checks that a restart repeats only a limited number of rows. The source may repeat the rows in
+/// its configured overlap period, plus one page of rows after its stored offset.
 fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> CaseResult {
     let mut seen = BTreeSet::new();
     for run in runs {
@@ -161,9 +166,12 @@ fn repeats_are_bounded(runs: &[Run], schedule: &Schedule) -> CaseResult {
     Ok(())
 }
 
-/// Checks that each row version passes a data stream's duplicate filter exactly once.
-/// `forgetfulness` is added to `repeats_from` to give the time before which the filter forgets
-/// rows.
+/// Checks that a simulated duplicate filter, like that of a data stream, lets each row version
+/// through exactly once.
+///
+/// Each record states the earliest row timestamp that the source may send again, and the filter
+/// forgets older rows. `forgetfulness` moves that cutoff later by this many microseconds, to
+/// simulate a faulty filter.
 fn is_filtered_exactly(runs: &[Run], forgetfulness: i64) -> CaseResult {
     let (mut remembered, mut all, mut passed) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for record in runs.iter().flat_map(|run| &run.records) {
@@ -199,7 +207,8 @@ fn twin_a_filter_that_forgets_the_overlap_passes_repeats() {
     });
 }
 
-/// Negative control: a duplicate filter that keeps only the last two rows lets duplicates through.
+/// Shows that a duplicate filter that remembers only the last two rows lets duplicates through.
+/// This confirms that the property test can detect such a bug.
 #[test]
 fn twin_a_dedup_by_count_repeats_rows_without_a_restart() {
     breaks("repeated without a restart", schedules(), async |mut schedule| {

@@ -1,4 +1,5 @@
-//! A minimal worker and log that can crash between any two records.
+//! A minimal Kafka Connect worker and log for testing the source. It can simulate a crash between
+//! any two records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub(crate) const PAGE: &str = "^ORDERBYsys_updated_on";
 pub(crate) struct Run {
     pub(crate) from: Option<SourceOffset>,
     pub(crate) records: Vec<ValueRecord>,
-    /// The stored offsets, each with the number of records before it.
+    /// The offsets that were stored, each paired with the number of records that had been emitted
+    /// when it was stored.
     pub(crate) stored: Vec<(usize, SourceOffset)>,
     pub(crate) error: Option<ConnectorError>,
     pub(crate) activity: String,
@@ -72,7 +74,8 @@ impl TaskStore for Log {
 pub(crate) struct Source {
     pub(crate) connector: Arc<ServiceNowSource>,
     pub(crate) properties: Properties,
-    /// The logs, by serialized source partition.
+    /// The simulated log of each table, keyed by the table's serialized Kafka Connect source
+    /// partition.
     logs: BTreeMap<String, Arc<Log>>,
     readers: JoinSet<()>,
 }
@@ -120,8 +123,11 @@ impl Source {
         }
     }
 
-    /// Simulates a crash that keeps only the first `kept` records after the stored offset. If the
-    /// record at index `stored` among them exists, its offset is also stored.
+    /// Simulates a crash that loses recent records. Of the records after the last stored offset,
+    /// only the first `kept` survive.
+    ///
+    /// `stored` is an index into the surviving records. If a record has that index, its offset is
+    /// stored, so the source restarts after that record.
     pub(crate) async fn crash(&mut self, kept: usize, stored: usize) {
         self.readers.shutdown().await;
         for log in self.logs.values() {
@@ -134,8 +140,8 @@ impl Source {
         }
     }
 
-    /// Returns the tables' snapshot state, built from the stored offsets as the offsets API lists
-    /// them.
+    /// Returns the tables' snapshot state, built from their stored offsets in the same way as by
+    /// `highwater snapshot`.
     pub(crate) fn snapshots(&self) -> Snapshots {
         let entry = |(partition, log): (&String, &Arc<Log>)| {
             let partition: serde_json::Value = serde_json::from_str(partition).unwrap();
@@ -144,7 +150,8 @@ impl Source {
         Snapshots::new(&self.properties, &Vec::from_iter(self.logs.iter().map(entry))).unwrap()
     }
 
-    /// Stops the readers and stores offset entries, as `highwater snapshot` does.
+    /// Stops the readers and stores the offset entries that `plan` returns. This simulates the
+    /// `highwater snapshot` command.
     pub(crate) async fn edit(&mut self, plan: impl FnOnce(Snapshots) -> Vec<serde_json::Value>) {
         self.readers.shutdown().await;
         for entry in plan(self.snapshots()) {

@@ -1,5 +1,7 @@
-//! Random schedules for a source. A table, a filtered table, a view and a log table are written
-//! while they are read, with hidden rows, late commits, every fault, and crashes after any request.
+//! Random test scenarios for the source. Rows are written to a table, a filtered table, a view and
+//! a log table while the source reads them.
+//!
+//! The scenarios include hidden rows, late commits, injected faults, and crashes after any request.
 
 use highwater_servicenow_sim::{Row, Switches, row};
 use proptest::collection::vec;
@@ -11,7 +13,8 @@ use crate::world::{OAUTH, World, wait};
 pub(crate) const TABLES: [&str; 4] = ["incident", "problem", "incident_sla", "syslog"];
 pub(crate) const LATENCY_MS: i64 = 20;
 
-/// Maximum number of view rows that share an ID.
+/// Maximum number of rows with the same ID in the simulated database view, where a join repeats
+/// IDs.
 pub(crate) const JOINED: usize = 3;
 
 const ALIASES: &str = "snow.tables=t,p,v,l; \
@@ -22,8 +25,9 @@ const ALIASES: &str = "snow.tables=t,p,v,l; \
 
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// Writes `rows` rows to each table, starting at row `first`. `late` delays their visibility by
-    /// that fraction of the delay that the settings tolerate.
+    /// Writes `rows` rows to each table, starting at row `first`. The rows become visible after a
+    /// delay. `late` gives that delay as a fraction of the longest delay that the source's settings
+    /// tolerate.
     Write {
         first: u8,
         rows: u8,
@@ -45,10 +49,11 @@ pub(crate) struct Schedule {
     pub(crate) overlap: i64,
     pub(crate) lag: i64,
     pub(crate) permits: usize,
-    /// Bitmask of the hidden rows.
+    /// A bitmask that selects the rows that the simulated access rules hide from the source.
     pub(crate) hidden: u64,
     pub(crate) fault_rate: f64,
-    /// Whether commits are late, node clocks differ and IDs are not plain hexadecimal.
+    /// True if the scenario includes three complications: rows that become visible late, server
+    /// nodes with different clocks, and row IDs that are not plain hexadecimal.
     pub(crate) is_disorderly: bool,
     pub(crate) steps: Vec<Step>,
 }
@@ -144,7 +149,8 @@ impl Schedule {
         }
     }
 
-    /// Runs the schedule with these additional keys, then lets the source catch up without faults.
+    /// Runs this scenario against a source with the additional settings `keys`. Then disables
+    /// faults and waits until the source has caught up.
     pub(crate) async fn play(&self, world: &World, keys: &str) -> Source {
         let Self { page, overlap, lag, permits, .. } = self;
         let login = if self.seed.is_multiple_of(2) { OAUTH } else { "" };
@@ -194,8 +200,8 @@ async fn rest(world: &World, source: &Source) {
     panic!("the source never catches up");
 }
 
-/// Returns true if a row is neither hidden nor filtered out, decided independently of the
-/// simulator's queries.
+/// Returns true if the source must deliver `row`, because no access rule hides it and it matches
+/// the table's query. The check does not use the simulator's own query code.
 pub(crate) fn is_owed(table: &str, row: &Row) -> bool {
     let is =
         |column: &str, values: &[&str]| row.get(column).is_some_and(|it| values.contains(&&**it));

@@ -23,8 +23,8 @@ pub(crate) type ResponseHook = Box<dyn Fn(&str, &mut Response<Bytes>) + Send + S
 pub(crate) const OAUTH: &str =
     "snow.auth.type=oauth2; snow.oauth.client.id=client-id; snow.oauth.client.secret=client-sesame";
 
-/// Parses `key=value; key=value` on top of a valid login. The prefix `t.` abbreviates the keys of
-/// alias `t`.
+/// Parses connector settings written as `key=value; key=value`, and adds valid login settings. In a
+/// key, `t.` is short for `snow.table.t.`.
 pub(crate) fn properties(text: &str) -> Properties {
     let login =
         "snow.url=https://Acme.test; snow.auth.username=connect; snow.auth.password=open-sesame";
@@ -80,7 +80,8 @@ impl World {
         self.instance().switches.hidden_rows.insert("incident".into(), "category=secret".into());
     }
 
-    /// Inserts incidents with past timestamps. Those of category `secret` are hidden.
+    /// Inserts `rows` rows with past timestamps into the `incident` table. If `category` is
+    /// `secret`, an access rule hides the rows from the connector.
     pub(crate) fn fill(&self, rows: i64, per_second: i64, category: &str) {
         let cells = [("category".into(), category.into())].into();
         self.hide_secrets();
@@ -121,7 +122,8 @@ pub(crate) fn on_paused_clock<T>(work: impl Future<Output = T>) -> T {
         .block_on(work)
 }
 
-/// Returns a proptest configuration with `HW_CASES` cases per property, seeded from `HW_SEED`.
+/// Returns a proptest configuration. The environment variable `HW_CASES` sets the number of cases,
+/// and the seed combines `HW_SEED` with `salt`.
 pub(crate) fn cases(salt: u64) -> ProptestConfig {
     ProptestConfig {
         rng_seed: RngSeed::Fixed(highwater_testkit::seed().wrapping_sub(1) << 8 | salt),
@@ -132,7 +134,8 @@ pub(crate) fn cases(salt: u64) -> ProptestConfig {
 
 pub(crate) type CaseResult = Result<(), TestCaseError>;
 
-/// Checks an invariant against random schedules, with a seed specific to the invariant.
+/// Runs the property test `check` on random scenarios from `schedules`. `invariant` is the number
+/// of the tested invariant, which selects the seed and appears in failure messages.
 pub(crate) fn holds<S: Strategy>(
     invariant: u64,
     schedules: S,
@@ -142,7 +145,8 @@ pub(crate) fn holds<S: Strategy>(
     run.unwrap_or_else(|failure| panic!("I{invariant}: {failure:?}"));
 }
 
-/// Asserts that a naive rule violates an invariant, with `reason` in the failure.
+/// Asserts that `check` fails for some random scenario, with a message that contains `reason`. Used
+/// to show that a property test detects a deliberately naive implementation.
 pub(crate) fn breaks<S: Strategy>(
     reason: &str,
     schedules: S,

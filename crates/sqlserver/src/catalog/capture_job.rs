@@ -7,8 +7,8 @@ use crate::client::{Connection, Fields, sql};
 use crate::error::Result;
 use crate::settings::Settings;
 
-/// The age in seconds after which the newest row of `cdc.lsn_time_mapping` indicates a stopped job.
-/// The job adds a row about every five minutes in an idle database.
+/// The capture job is considered stopped if the newest row of `cdc.lsn_time_mapping` is older than
+/// this many seconds. A running job adds a row about every five minutes, even when idle.
 const IDLE_ROW_SECONDS: i64 = 900;
 
 /// The state of the capture job.
@@ -20,10 +20,10 @@ pub(crate) struct JobState {
     pub(crate) is_visible: bool,
 }
 
-/// A completed scan of the log.
+/// One completed scan of the transaction log by the CDC capture job.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scan {
-    /// The end of the scan on the server's clock.
+    /// The time at which the log scan ended, in the server's local time.
     pub(crate) ended: i64,
     /// Whether the scan found no transaction.
     pub(crate) is_empty: bool,

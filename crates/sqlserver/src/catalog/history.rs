@@ -1,4 +1,5 @@
-//! Reads `cdc.lsn_time_mapping`, the list of captured commits, and compares an offset with it.
+//! Reads the captured commits from `cdc.lsn_time_mapping`, and checks that a stored offset is
+//! consistent with them.
 
 use std::sync::LazyLock;
 
@@ -23,14 +24,16 @@ static ALL_ZONES: LazyLock<Vec<TimeZone>> = LazyLock::new(|| {
     names.filter_map(|name| TimeZone::get(name.as_str()).ok()).collect()
 });
 
-/// The server's clock. Commit times are stored without a zone.
+/// A reading of the server's clock and time zone. It is needed to convert commit times to UTC,
+/// because SQL Server stores them in local time.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     /// The server's local time when the clock was read, in microseconds.
     pub(crate) now: i64,
-    /// The server's UTC offset at that time.
+    /// The server's UTC offset when its clock was read.
     offset: tz::Offset,
-    /// The configured time zone, or else the fixed offset.
+    /// The time zone from `database.server.timezone`. If that is not set, a zone with the server's
+    /// current UTC offset.
     zone: TimeZone,
     is_zone_configured: bool,
 }
@@ -74,8 +77,10 @@ impl Clock {
     }
 }
 
-/// Returns at most `rows` commits, starting at `from`. All their changes are in the change tables,
-/// because each scan of the capture job is one transaction.
+/// Returns up to `rows` captured commits, starting at LSN `from`.
+///
+/// The changes of every returned commit are already in the change tables, because the capture job
+/// writes each log scan in one transaction.
 pub(crate) async fn commits(
     connection: &mut Connection,
     from: Lsn,

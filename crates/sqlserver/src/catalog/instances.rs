@@ -10,7 +10,8 @@ use crate::error::{code, lost_position};
 use crate::offset::{Lsn, Offset};
 use crate::schema::Instance;
 
-/// The capture instance from which a table is read. Its JSON is a stored format.
+/// Identifies the capture instance from which a table is read. It is saved as JSON in the state
+/// topic, so its serialized form must stay compatible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Capture {
     pub(crate) source: i32,
@@ -19,7 +20,8 @@ pub(crate) struct Capture {
     /// The instance's lowest available LSN when it was first seen. Only CDC cleanup raises that
     /// LSN.
     pub(crate) since: Lsn,
-    /// The instance's number of type changes at the last check. Release 0.2.0 did not store it.
+    /// The number of column type changes that the capture instance had at the last check. `None` in
+    /// state stored by release 0.2.0.
     pub(crate) type_changes: Option<u32>,
 }
 
@@ -46,8 +48,8 @@ pub(crate) enum Continuity {
     Complete,
     /// The table was not captured before.
     New,
-    /// Changes were lost because the capture instance started too late to continue from its
-    /// predecessor, or because another table took over the name.
+    /// Changes were lost. Either a new capture instance began too late to continue from the old
+    /// one, or a different table now has this name.
     Replaced,
     /// CDC cleanup has deleted changes that were not yet delivered.
     Cleaned,
@@ -87,7 +89,8 @@ pub(crate) fn choose<'a>(
     })
 }
 
-/// Returns the last LSN before each point at which a table may switch to another instance.
+/// Returns the LSN just before the start of each capture instance, for the tables that have two. At
+/// such an LSN the connector may switch instances.
 fn switches(catalog: &Catalog) -> impl Iterator<Item = Lsn> {
     let pairs = catalog.tables().filter(|(_, instances)| instances.len() > 1);
     pairs.flat_map(|(_, instances)| instances).map(|instance| instance.start.previous())

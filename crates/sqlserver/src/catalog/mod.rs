@@ -28,7 +28,7 @@ pub(crate) struct Database {
     pub(crate) allows_snapshots: bool,
     /// Whether the database is read-only, as a secondary replica is.
     pub(crate) is_replica: bool,
-    /// The login's user in this database.
+    /// The database user to which the connector's login is mapped.
     pub(crate) user: String,
     /// The default collation.
     pub(crate) collation: Option<String>,
@@ -54,9 +54,10 @@ impl Database {
         self.platform.script(&self.name, statements)
     }
 
-    /// Returns the error for a change table that lacks a column of the change query.
+    /// Returns the error for a change table without the `__$command_id` column.
     ///
-    /// Such a table comes from a server without KB 3030352, which can order changes wrongly.
+    /// Servers without update KB 3030352 lack this column, so the order of their changes cannot be
+    /// determined.
     pub(crate) fn outdated(&self, failure: &Failure) -> ConnectorError {
         let what = format!(
             "a change table of database {} cannot be read ({}); it probably lacks __$command_id, \
@@ -104,15 +105,15 @@ pub(crate) async fn user_tables(connection: &mut Connection) -> Result<Vec<UserT
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     pub(crate) instances: Vec<Instance>,
-    /// The indexes of the instances of each table that the connector selects.
+    /// For each table selected for capture, the indexes of its capture instances in `instances`.
     selected: BTreeMap<TableName, Vec<usize>>,
-    /// The temporary work tables of table-rebuild tools that have a capture instance. A work table
-    /// stays excluded after the table that it rebuilds is dropped.
+    /// The temporary tables of table-rebuild tools that have a capture instance. They remain
+    /// excluded from capture even after the original table is dropped.
     pub(crate) work_tables: BTreeSet<String>,
     layouts: HashMap<i32, Arc<Layout>>,
     denied: HashSet<i32>,
-    /// For each capture instance, the delivered columns that the user can read only with data
-    /// masking.
+    /// For each capture instance, the delivered columns whose values dynamic data masking hides
+    /// from the user.
     masked: HashMap<i32, Vec<String>>,
 }
 

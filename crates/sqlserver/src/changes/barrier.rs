@@ -1,10 +1,12 @@
-//! Decides when every transaction that committed before a given time has been read.
+//! Implements barriers: waits until every transaction that committed before a given time has been
+//! read.
 //!
-//! The change tables trail the transaction log, so the capture job must first be seen to have
-//! passed that time: by a later commit in `cdc.lsn_time_mapping`, or by a later scan that found
-//! nothing. Only then does the newest captured LSN cover those transactions.
+//! The change tables lag behind the transaction log, so the connector first needs proof that the
+//! capture job has passed that time. The proof is a later commit in `cdc.lsn_time_mapping`, or a
+//! later log scan that found nothing. The connector then reads up to the newest captured LSN.
 //!
-//! All times are local. After the clock is set back, an earlier commit can have a later time.
+//! All times are in the server's local time. After the clock is set back, an earlier commit can
+//! have a later time.
 
 use std::time::Duration;
 
@@ -29,11 +31,11 @@ pub(crate) struct Barrier {
     next_query: Option<Instant>,
     /// The newest commit that was captured before the barrier began.
     known_commit: Option<Lsn>,
-    /// The earliest commit time after the barrier's time, among the commits captured since the
-    /// barrier began.
+    /// The earliest commit time seen that is later than the time which the barrier waits for. Only
+    /// commits captured since the barrier began count.
     later_commit: Option<i64>,
-    /// The end time of the first log scan that was seen to finish after the barrier's time. Any
-    /// later scan must have started after the barrier's time.
+    /// The end time of the first log scan seen to finish after the time that the barrier waits for.
+    /// Any later scan started after that time, so it covers all earlier commits.
     first_scan: Option<i64>,
     /// The LSN up to which changes must be read to pass the barrier, once it is known.
     target: Option<Lsn>,
@@ -42,11 +44,11 @@ pub(crate) struct Barrier {
 }
 
 impl Barrier {
-    /// Records the newest captured commit. Returns the earliest commit time after `time` that has
-    /// been seen since the barrier began.
+    /// Records the newest captured commit, and returns the earliest commit time seen so far that is
+    /// later than `time`.
     ///
-    /// The server's clock may have been set back. The result therefore proves a later commit only
-    /// once the clock has reached the returned time.
+    /// The caller must wait until the server's clock reaches the returned time. If the clock was
+    /// set back, that commit may really be older than `time`.
     fn observe(&mut self, newest: Option<Anchor>, time: i64) -> Option<i64> {
         let later =
             newest.filter(|commit| Some(commit.lsn) > self.known_commit && commit.time > time);
@@ -57,7 +59,8 @@ impl Barrier {
 }
 
 impl SqlServer {
-    /// Starts a barrier, and returns its time on the server's clock.
+    /// Starts waiting for all transactions committed so far to be read. Returns the cutoff, which
+    /// is the server's current local time.
     pub(crate) async fn open_barrier(&mut self) -> Result<i64> {
         let newest = history::newest(&mut self.session.connection).await?;
         let known_commit = newest.map(|commit| commit.lsn);

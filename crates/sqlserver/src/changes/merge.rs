@@ -7,8 +7,8 @@ use crate::offset::RowKey;
 use crate::offset::operation::{AFTER, BEFORE, DELETE, INSERT};
 use crate::schema::ChangeRow;
 
-/// Number of rows to read ahead. An event has up to two rows, and the next row shows whether the
-/// transaction has ended.
+/// The number of rows to keep buffered for each change table. An update takes two rows, and a third
+/// shows whether the transaction ends there.
 const LOOKAHEAD: usize = 3;
 
 /// An insert, an update or a delete.
@@ -18,7 +18,7 @@ pub(crate) struct Event {
     pub(crate) table: usize,
     pub(crate) before: Option<ChangeRow>,
     pub(crate) after: Option<ChangeRow>,
-    /// The key of the event's last row.
+    /// The sort key of the last change table row that belongs to this event.
     pub(crate) key: RowKey,
     /// Whether the event ends its transaction.
     pub(crate) is_last: bool,
@@ -35,20 +35,22 @@ pub(crate) struct Merge {
     queues: Vec<Queue>,
     /// A min-heap with the sort key of each table's next buffered row, and that table's index.
     heads: BinaryHeap<Reverse<(RowKey, usize)>>,
-    /// The tables that need another page.
+    /// The indexes of the change tables whose buffers are low, so that another page of rows must be
+    /// fetched.
     starved: Vec<usize>,
     joins: bool,
 }
 
 impl Merge {
-    /// Creates empty queues for `tables` tables. With `joins`, a delete and an insert from the same
-    /// log record become one update (rule R2).
+    /// Creates a merge of `tables` change tables. If `joins` is true, a delete and an insert from
+    /// the same log record are combined into one update (rule R2).
     pub(crate) fn new(tables: usize, joins: bool) -> Self {
         let queues = (0..tables).map(|_| Queue::default()).collect();
         Self { queues, heads: BinaryHeap::new(), starved: (0..tables).rev().collect(), joins }
     }
 
-    /// Returns a table whose next page must be added before there can be another event.
+    /// Returns the index of a change table whose next page of rows must be fetched before merging
+    /// can continue.
     pub(crate) fn starved(&self) -> Option<usize> {
         self.starved.last().copied()
     }

@@ -68,7 +68,8 @@ struct Transaction {
     local_time: i64,
     utc_time: i64,
     events: u64,
-    /// Debezium's `change_lsn` and `event_serial_no` of the last event.
+    /// The values of Debezium's `change_lsn` and `event_serial_no` source fields for the last event
+    /// delivered.
     change: Option<(Lsn, u64)>,
 }
 
@@ -330,8 +331,8 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Checks whether the table's snapshot may already contain the change, and handles an insert
-    /// into the signal table as a signal.
+    /// Runs the side effects of a change event. Checks whether it overlaps the snapshot of a table
+    /// without a key, and executes an insert into the signal table as a signal.
     fn observe_change(&mut self, table: &Table, event: &Event, time: i64) {
         self.check_overlap(table, time);
         if let (true, None, Some(row)) = (table.is_signal_table, &event.before, &event.after) {

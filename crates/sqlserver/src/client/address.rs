@@ -1,4 +1,5 @@
-//! The server to which a login goes: its socket, and the name that its certificate must have.
+//! Resolves and connects to a server's address, and determines the name that its TLS certificate
+//! must have.
 
 use std::io;
 use std::time::Duration;
@@ -8,13 +9,14 @@ use futures_util::stream::FuturesUnordered;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, lookup_host};
 
-/// The time by which each address of a host is tried after the preceding one.
+/// The delay between connection attempts to successive IP addresses of one host.
 const STAGGER: Duration = Duration::from_millis(50);
 
-/// A label that replaces the `*` of a wildcard name, so that a wildcard certificate matches.
+/// A placeholder host name that replaces the `*` in a configured name such as `*.example.com`. The
+/// result is a valid name that a wildcard certificate matches.
 const ANY_LABEL: &str = "any-host-of-this-domain";
 
-/// The configured server, or the server that a redirect names.
+/// The address of a SQL Server, from the configuration or from a redirect during login.
 pub(super) struct Address {
     /// The server's name for the login packet. After a redirect, it can be `HOST\INSTANCE`.
     pub(super) server: String,

@@ -36,7 +36,8 @@ pub(crate) const NO_TLS: &str =
 /// A failed query.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    /// The server's error number. If there is none, the connection cannot be used again.
+    /// The SQL Server error number. `None` means that the connection itself failed and cannot be
+    /// reused.
     pub(crate) number: Option<u32>,
     pub(crate) message: String,
 }
@@ -134,7 +135,8 @@ pub(crate) struct Rows<'a> {
 }
 
 impl Rows<'_> {
-    /// Returns the next row. The driver reports an error only after the last one.
+    /// Returns the next row of the result. If the query fails, the driver reports the error only
+    /// after all rows received.
     pub(crate) async fn next(&mut self) -> Result<Option<Values>, Failure> {
         let row = timeout(self.timeout, self.stream.try_next()).await;
         Ok(row.map_err(|_| Failure::silence(self.timeout))??.map(values))
@@ -159,7 +161,7 @@ fn values(row: tiberius::Row) -> Values {
     values
 }
 
-/// The rows of a query with `TOP` that fit into a memory budget.
+/// One page of a query's result, limited by a row count (`TOP`) and by a memory budget.
 pub(crate) struct Page {
     pub(crate) rows: Vec<Values>,
     pub(crate) bytes: usize,

@@ -65,7 +65,8 @@ impl Platform {
         }
     }
 
-    /// Returns the step that precedes a start of the capture job, as the beginning of a sentence.
+    /// Returns the advice to show before the SQL that restarts a stopped capture job, such as
+    /// "start SQL Server Agent …, and". The caller completes the sentence.
     pub(crate) const fn before_job_start(self) -> &'static str {
         match self {
             Self::SelfManaged => {
@@ -84,7 +85,8 @@ impl Platform {
         }
     }
 
-    /// Returns the way to lift `max text repl size` on a service that forbids `sp_configure`.
+    /// Returns instructions for raising `max text repl size` on a cloud service that forbids
+    /// `sp_configure`. Returns `None` on other platforms.
     pub(crate) const fn text_limit_step(self) -> Option<&'static str> {
         match self {
             Self::AmazonRds => {

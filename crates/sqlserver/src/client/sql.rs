@@ -52,8 +52,8 @@ pub(crate) const SWITCHES: &str = "SELECT source_object_id, MAX(ddl_time) FROM c
     WHERE ddl_command LIKE N'%[^A-Za-z0-9_][Ss][Ww][Ii][Tt][Cc][Hh][ \t\r\n]%[Tt][Oo]%' \
     GROUP BY source_object_id";
 
-/// Queries, for each captured table, a checksum of its partitions and the number of those that have
-/// rows. See Microsoft's page on `sys.partitions`.
+/// Queries, for each captured table, a checksum of its partition ids and the number of non-empty
+/// partitions. See Microsoft's page on `sys.partitions`.
 pub(crate) const PARTITIONS: &str = "SELECT object_id, SUM(hobt_id % 1000000007), \
     SUM(CASE WHEN [rows] > 0 THEN 1 ELSE 0 END) FROM sys.partitions WHERE index_id IN (0, 1) \
     AND object_id IN (SELECT source_object_id FROM cdc.change_tables) GROUP BY object_id";
@@ -80,8 +80,8 @@ pub(crate) const INSTANCES: &str = "SELECT ct.object_id, ct.source_object_id, ct
     LEFT JOIN sys.tables AS chg ON chg.object_id = ct.object_id \
     WHERE ct.has_drop_pending IS NULL OR ct.has_drop_pending = 0 ORDER BY ct.object_id";
 
-/// Tests access to each capture instance: the function returns zeros to a user without access.
-/// Based on Debezium's `GET_MIN_LSN`.
+/// Tests the user's access to each capture instance by querying its lowest LSN, which is zero if
+/// access is denied. Based on Debezium's `GET_MIN_LSN`.
 pub(crate) const ACCESS: &str =
     "SELECT object_id, sys.fn_cdc_get_min_lsn(capture_instance) FROM cdc.change_tables";
 
@@ -123,8 +123,8 @@ pub(crate) const TABLES: &str = "SELECT sch.name, tbl.name, tbl.is_tracked_by_cd
 pub(crate) const LAST_SCAN: &str = "SELECT TOP (1) end_time, tran_count \
     FROM sys.dm_cdc_log_scan_sessions WHERE scan_phase = 'Done' ORDER BY session_id DESC";
 
-/// Queries the state of the latest log scan. Session 0 is the total of all others (Microsoft's page
-/// on `sys.dm_cdc_log_scan_sessions`).
+/// Queries the state of the latest log scan. Session 0 is skipped because it aggregates all other
+/// sessions. See Microsoft's page on `sys.dm_cdc_log_scan_sessions`.
 pub(crate) const CURRENT_SCAN: &str = "SELECT TOP (1) start_time, scan_phase, error_count \
     FROM sys.dm_cdc_log_scan_sessions WHERE session_id > 0 ORDER BY session_id DESC";
 
@@ -230,7 +230,8 @@ pub(crate) fn newest_changes<'a>(instances: impl Iterator<Item = &'a str>) -> Qu
     instances.enumerate().map(select).collect::<Vec<_>>().join(" UNION ALL ").into()
 }
 
-/// Counts the changes in a range, with the range condition of [`changes`].
+/// Returns a query that counts a capture instance's changes with a commit LSN greater than `after`
+/// and at most `upper`.
 pub(crate) fn count_changes(instance: &str, after: Lsn, upper: Lsn) -> Query {
     let text = format!(
         "SELECT COUNT_BIG(*) FROM {} WHERE [__$start_lsn] > @P1 AND [__$start_lsn] <= @P2 \
@@ -282,17 +283,17 @@ pub(crate) fn select_lists(layout: &Layout, is_needed: impl Fn(usize) -> bool) -
     })
 }
 
-/// The start of a page of changes.
+/// The position in a change table after which the next page of rows starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum After {
     Transaction(Lsn),
     Row(RowKey),
 }
 
-/// Returns a query for the next rows of a change table.
+/// Returns a query for the next page of rows from a change table.
 ///
-/// The rows after a key are a union of index ranges. For the same condition written with `OR`, the
-/// server usually scans the change table from its start (debezium/dbz#2692).
+/// To resume inside a transaction, the query uses a union of index ranges. With an equivalent `OR`
+/// condition, the server usually scans the change table from its start (debezium/dbz#2692).
 pub(crate) fn changes(
     (instance, list): (&str, &str),
     (after, upper): (After, Lsn),
@@ -373,9 +374,11 @@ pub(crate) fn chunk(
     Query { text, parameters }
 }
 
-/// Returns the SQL expression and the parameter for a key value, converted to its column's type. As
-/// `nvarchar`, the value could compare in another order than `ORDER BY` sorts (Estuary, commit
-/// 8a23eb0b5).
+/// Returns the SQL expression and the query parameter for a key value, converted to its column's
+/// type.
+///
+/// Without the conversion, the value would be compared as `nvarchar`, whose order can differ from
+/// that of `ORDER BY` (Estuary, commit 8a23eb0b5).
 fn key_value(sql_type: &SqlType, number: usize, text: &str) -> (String, ColumnData<'static>) {
     // The optimizer estimates a range better from a parameter that has the column's type.
     let typed = match sql_type.name.as_str() {

@@ -92,7 +92,8 @@ pub(crate) struct RowKey {
     /// `None` sorts first.
     pub(crate) command: Option<i32>,
     pub(crate) seqval: Lsn,
-    /// The change table's object id, which breaks a tie between tables.
+    /// The object id of the change table. It orders rows of different tables whose other fields are
+    /// equal.
     pub(crate) instance: i32,
     pub(crate) operation: i32,
 }

@@ -39,13 +39,14 @@ pub(crate) struct Anchor {
     pub(crate) time: i64,
 }
 
-/// The delivered part of a transaction.
+/// The progress within a transaction that is only partly delivered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Partial {
-    /// The last delivered row, and the number of events up to it.
+    /// The sort key of the last delivered change row, and the number of the transaction's events
+    /// delivered so far.
     After(RowKey, u64),
-    /// The offset comes from Debezium, which delivered the rows up to [`Offset::change`]. The
-    /// transaction may have no further rows.
+    /// The offset was imported from Debezium, which delivered the transaction's rows up to
+    /// [`Offset::change`]. It is unknown whether more rows remain.
     Debezium,
 }
 
@@ -53,22 +54,23 @@ pub(crate) enum Partial {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Reading {
     pub(crate) table: QualifiedName,
-    /// The position text and the generation of the snapshot's first record.
+    /// The source position and generation number at which the snapshot wrote its first record.
     pub(crate) began: (String, Generation),
-    /// The names and types of the columns that order the rows.
+    /// The names and types of the key columns by which the snapshot sorts the table.
     pub(crate) order: String,
     /// The key of the last delivered row.
     pub(crate) frontier: Vec<String>,
     pub(crate) rows: u64,
 }
 
-/// The point from which a restart continues.
+/// The position in a database's change history from which the connector resumes after a restart.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Offset {
     /// The commit LSN up to which transactions are delivered. If `partial` is set, the transaction
     /// at this LSN is only partly delivered.
     pub(crate) lsn: Lsn,
-    /// Debezium's `change_lsn` and `event_serial_no` of the last event at `lsn`.
+    /// The values of Debezium's `change_lsn` and `event_serial_no` offset fields for the last event
+    /// delivered from the transaction at `lsn`.
     pub(crate) change: Option<(Lsn, u64)>,
     pub(crate) partial: Option<Partial>,
     pub(crate) anchor: Option<Anchor>,

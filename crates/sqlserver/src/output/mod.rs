@@ -1,4 +1,5 @@
-//! The versions of the captured tables, and SQL Server's part of their records. No I/O.
+//! Schema versions of the captured tables, and the SQL Server-specific fields of change events.
+//! Does no I/O.
 
 mod table;
 
@@ -17,17 +18,18 @@ pub(crate) const PAGE_BYTES: usize = 16 << 20;
 pub(crate) const SOURCE_FIELDS: &[(&str, Type)] =
     &[("change_lsn", Type::String), ("commit_lsn", Type::String), ("event_serial_no", Type::Int64)];
 
-/// SQL Server's fields in the envelope's `source`.
+/// The SQL Server-specific fields in the `source` block of a change event.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SourceBlock {
     pub(crate) commit: Lsn,
-    /// Debezium's `change_lsn` and `event_serial_no`: the row's `__$seqval`, and its number among
-    /// adjacent rows with that value.
+    /// The values of Debezium's `change_lsn` and `event_serial_no` fields. The first is the row's
+    /// `__$seqval`. The second numbers consecutive rows that have the same `__$seqval`.
     pub(crate) change: Option<(Lsn, u64)>,
 }
 
 impl SourceBlock {
-    /// Returns the fields of a record that is not a row of a change table.
+    /// Returns the `source` fields for a record that does not come from a change table, such as a
+    /// snapshot row.
     pub(crate) const fn at(commit: Lsn) -> Self {
         Self { commit, change: None }
     }

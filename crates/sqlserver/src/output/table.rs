@@ -30,11 +30,14 @@ pub(crate) struct Table {
     /// The select list for the source table.
     pub(crate) source_list: String,
     pub(crate) is_signal_table: bool,
-    /// Whether the version still has columns that were dropped, because unread rows may have them.
+    /// Whether this schema version still includes dropped columns. They are kept while unread
+    /// changes may have values for them.
     pub(crate) has_dropped_columns: bool,
-    /// The value of `time.precision.mode`, or `None` without Debezium's formats.
+    /// The `time.precision.mode` setting. `None` unless the connector writes Debezium's record
+    /// formats.
     time_mode: Option<TimeMode>,
-    /// Whether a time was delivered as an overflowed number since the status last reported that.
+    /// Whether a timestamp overflowed when encoded as nanoseconds. The flag is cleared when the
+    /// warning is raised.
     pub(crate) has_wrapped: AtomicBool,
     /// The estimated size of a row in bytes, from the last page that was read.
     row_bytes: AtomicUsize,
@@ -46,26 +49,29 @@ pub(crate) struct TableSource<'a> {
     pub(crate) instance: &'a Instance,
     pub(crate) layout: &'a Arc<Layout>,
     pub(crate) topic: Arc<str>,
-    /// The table's name before a rename. Column exclusion and masking rules for that name still
-    /// apply, even if no stored description records them.
+    /// The table's name before a rename. Column exclusions and masks configured for that name still
+    /// apply.
     pub(crate) former_name: Option<String>,
     /// Whether all changes that precede the table's last DDL statement have been delivered.
     pub(crate) is_past_ddl: bool,
 }
 
-/// The result of [`Table::describe`].
+/// A table's schema version as built by [`Table::describe`], with the column changes and warnings
+/// found.
 pub(crate) struct Version {
     pub(crate) table: Table,
     pub(crate) resolved: Resolved,
-    /// The columns that were hidden until this version.
+    /// The columns that were excluded or masked in the previous schema version, and are delivered
+    /// in this one.
     pub(crate) revealed: Vec<String>,
-    /// The warnings about columns that are hidden under a former name.
+    /// Warnings about columns that remain excluded or masked because a rule matches their former
+    /// name.
     pub(crate) warnings: Vec<String>,
 }
 
 impl Table {
-    /// Returns the version of a table that applies from `position`, and adds it to the history if
-    /// it is new.
+    /// Builds the table's schema version that applies from `position` onward, and adds it to the
+    /// schema history if it is new.
     pub(crate) fn describe(
         settings: &Settings,
         history: &mut SchemaHistory,
@@ -188,8 +194,8 @@ impl Table {
         Image { row: Some(row), other, ..self.image(&row.values) }
     }
 
-    /// Returns a description of the snapshot's sort order. A stored frontier (the last key read) is
-    /// valid only for the same order.
+    /// Describes the snapshot's sort order as text: the key columns with their types, collations
+    /// and directions. A snapshot can resume only if this text is unchanged.
     pub(crate) fn order_text(&self) -> String {
         let columns = self.layout.order().into_iter().map(|column| {
             let collation = column.sql_type.collation.as_deref().unwrap_or_default();
@@ -219,8 +225,8 @@ fn has_id(columns: &[ColumnName], id: &str) -> bool {
     columns.iter().any(|column| column.id.as_deref() == Some(id))
 }
 
-/// Returns all columns that the table has at the current read position, including uncaptured
-/// columns. A dropped column is included until the changes that precede the drop are delivered.
+/// Returns the table's columns as of the last change delivered, including columns that CDC does not
+/// capture. A dropped column is included until all changes before the drop are delivered.
 fn present_columns(
     source: &TableSource<'_>,
     previous: Option<&TableDescription>,

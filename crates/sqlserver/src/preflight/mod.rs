@@ -28,8 +28,8 @@ pub(crate) fn stored_offset(
     })
 }
 
-/// Rejects a Debezium offset unless Debezium's formats are configured, because the existing
-/// consumers expect them (rule R6).
+/// Rejects an offset imported from Debezium unless the connector is configured to write Debezium's
+/// record formats. Existing consumers expect those formats (rule R6).
 fn check_formats(settings: &Settings, offset: &SourceOffset) -> Result<()> {
     let is_debeziums =
         offset.0.contains_key("event_serial_no") && !offset.0.contains_key("version");
@@ -58,7 +58,8 @@ pub(crate) fn stopped_job(database: &Database, why: &str) -> Finding {
     Finding { severity: Severity::Error, code: code::CAPTURE_STOPPED.into(), remedy, ..job }
 }
 
-/// Returns all findings for the doctor and for `highwater capture`.
+/// Runs the preflight checks for `highwater doctor` and `highwater capture`, and returns their
+/// findings.
 pub(crate) async fn examine(
     settings: &Settings,
     stored: Option<&SourceOffset>,

@@ -1,4 +1,5 @@
-//! Checks and plans an operator's move of the offset (rule P8).
+//! Validates and plans an operator's request to move the connector's offset to another LSN (rule
+//! P8).
 
 use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::{

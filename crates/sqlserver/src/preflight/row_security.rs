@@ -13,8 +13,11 @@ use crate::output::Table;
 use crate::schema::{Instance, TableName};
 use crate::settings::{POLICY_EXEMPT, Settings};
 
-/// Returns the error for a table that has a filter policy. No query can tell whether the policy's
-/// function accepts all rows, so the operator must confirm that.
+/// Returns an error if the table has a row-level security filter, which could silently omit rows
+/// from a snapshot.
+///
+/// The connector cannot tell whether the filter hides any rows. The operator confirms that it does
+/// not with `snapshot.row.security.exempt`.
 pub(crate) async fn filtered(
     settings: &Settings,
     connection: &mut Connection,
@@ -40,7 +43,8 @@ pub(crate) async fn filtered(
     }))
 }
 
-/// Returns true if a policy could exist that [`filtered`] does not find.
+/// Returns true if the user lacks permission to see row-level security policies, so that
+/// [`filtered`] could miss one.
 async fn may_be_hidden(settings: &Settings, connection: &mut Connection) -> Result<bool> {
     if settings.is_policy_exempt {
         return Ok(false);
@@ -53,7 +57,8 @@ fn reveal(database: &Database) -> Vec<String> {
     vec![remedy::grant("VIEW DEFINITION", &database.user)]
 }
 
-/// Returns the doctor's warning for a user who cannot see the policies.
+/// Returns a warning for `highwater doctor` if the database user cannot see row-level security
+/// policies.
 pub(super) async fn warning(
     settings: &Settings,
     database: &Database,
@@ -72,8 +77,8 @@ fn lacks_rows(visible: u64, stored: u64) -> bool {
     stored.saturating_sub(visible) >= (stored / 10).max(10)
 }
 
-/// Returns an error if a snapshot's row count, `rows`, shows that a security policy invisible to
-/// the user has filtered the table.
+/// Returns an error if a snapshot read far fewer `rows` than the table stores. This indicates a
+/// row-level security policy that the user cannot see.
 pub(crate) async fn incomplete(
     settings: &Settings,
     database: &Database,

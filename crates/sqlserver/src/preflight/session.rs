@@ -48,8 +48,8 @@ impl Session {
         instances::cleaned_table(&self.catalog, offset).or_else(whole).map_or(Ok(()), Err)
     }
 
-    /// Sets the offset's anchor to the `cdc.lsn_time_mapping` row of its commit, if the offset has
-    /// no anchor and the row exists.
+    /// Looks up the offset's commit in `cdc.lsn_time_mapping` and saves it in the offset, so that a
+    /// later database restore can be detected. Does nothing if the offset already has one.
     pub(crate) async fn anchor(&mut self, offset: &mut Offset) -> Result<()> {
         if offset.anchor.is_none() {
             let next = history::commits(&mut self.connection, offset.lsn, 1).await?.pop();

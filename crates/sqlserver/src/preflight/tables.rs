@@ -74,7 +74,8 @@ pub(crate) fn missing(
     })
 }
 
-/// Returns the table of a pattern that is only a name, such as `dbo\.orders`.
+/// Returns the table name if `pattern` is a literal name such as `dbo\.orders`, and `None` if it
+/// uses other regular expression syntax.
 fn literal_name(pattern: &str) -> Option<TableName> {
     let (schema, table) = pattern.split_once(r"\.").or(pattern.split_once('.'))?;
     let is_plain = |letter: char| letter.is_alphanumeric() || "_- #@".contains(letter);
@@ -178,7 +179,8 @@ fn foreign_collations(
         .then(|| Finding::new(Severity::Warning, code::ADVICE, what, reason, remedy))
 }
 
-/// Returns the warnings for the status and the doctor. `first` is the lowest unread LSN.
+/// Returns the warnings about tables and capture instances, for the task's status and `highwater
+/// doctor`. `first` is the lowest unread LSN.
 pub(crate) fn warnings(
     settings: &Settings,
     database: &Database,

@@ -30,9 +30,10 @@ impl From<ValueError> for RowError {
 pub(crate) struct Image<'a> {
     pub(crate) layout: &'a Layout,
     pub(crate) columns: &'a [ColumnSchema],
-    /// The value of `time.precision.mode`, or `None` without Debezium's formats.
+    /// The `time.precision.mode` setting. `None` unless the connector writes Debezium's record
+    /// formats.
     pub(crate) time_mode: Option<TimeMode>,
-    /// A flag that is set when a time is delivered as an overflowed number of nanoseconds.
+    /// A flag to set if a timestamp overflows when encoded as 64-bit nanoseconds.
     pub(crate) has_wrapped: &'a AtomicBool,
     pub(crate) values: &'a [ColumnData<'static>],
     /// The change row that has the values. `None` in a snapshot.
@@ -67,10 +68,10 @@ impl<'a> Image<'a> {
         )
     }
 
-    /// Returns the value of column `index`. For a NULL, returns `Err` with the cell to deliver
-    /// instead, because a NULL in a change table can mean that the value was not recorded.
+    /// Returns the value of column `index`, or `Err` with the cell to deliver if the value is NULL.
     ///
-    /// See Microsoft's page on `cdc.<capture_instance>_CT`.
+    /// In a change table, NULL can also mean that the value was not recorded, so that cell is not
+    /// always a NULL. See Microsoft's page on `cdc.<capture_instance>_CT`.
     fn value(&self, index: usize) -> Result<&'a ColumnData<'static>, Cell<'static>> {
         let present =
             |values: &'a [ColumnData<'static>]| values.get(index).filter(|value| !is_null(value));
@@ -153,8 +154,10 @@ impl SourceRow for Image<'_> {
         self.values
     }
 
-    /// Converts a row error to a `RowFault` with a suggested fix. The message quotes a column value
-    /// only if Debezium's formats are configured. Topics in those formats have no gap records.
+    /// Converts a row error to a `RowFault` with a suggested fix.
+    ///
+    /// The message includes the column value only if Debezium's formats are configured. With those
+    /// formats, no gap record can copy the message into a topic.
     fn fault(RowError(cause): RowError, settings: &SourceSettings) -> RowFault {
         let fix = match settings.modes {
             None => "stop capturing the column or the table".to_owned(),

@@ -1,4 +1,4 @@
-//! Capture instances, their columns, and their rows as `highwater_cdc` reads them. No I/O.
+//! Types for capture instances, their columns, and the rows of their change tables. Does no I/O.
 
 mod image;
 mod sql_type;
@@ -14,7 +14,7 @@ pub(crate) use value::{Style, clock_micros, clock_text, offset_clock, size, text
 /// The identity of a table. It does not change when the table is renamed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Object {
-    /// The `object_id`.
+    /// The table's `object_id` in `sys.tables`.
     pub(crate) id: i32,
     /// The creation time on the server's clock, in microseconds. It is 0 if the table is not visible.
     pub(crate) created: i64,
@@ -46,9 +46,10 @@ pub(crate) struct Instance {
     pub(crate) table: Option<TableName>,
     /// The time at which the source table was last altered.
     pub(crate) modified: Option<i64>,
-    /// The time at which the change table was last altered. A new value reloads the catalog.
+    /// The time at which the change table was last altered. The connector reloads its catalog when
+    /// this value changes.
     pub(crate) change_table_modified: Option<i64>,
-    /// The commit LSN and the time of the last DDL statement that the capture job has seen.
+    /// The commit LSN of the last DDL statement on the table that the capture job has processed.
     pub(crate) last_ddl: Option<Lsn>,
     pub(crate) last_ddl_time: Option<i64>,
     /// The number of DDL statements that have changed the type of a captured column.
@@ -84,7 +85,8 @@ pub(crate) struct UncapturedColumn {
     pub(crate) name: String,
 }
 
-/// A column by which a snapshot pages, with its name and type in the source table.
+/// A key column by which a snapshot sorts and paginates, with its name and type in the source
+/// table.
 pub(crate) struct SortColumn<'a> {
     pub(crate) index: usize,
     pub(crate) name: &'a str,
@@ -106,7 +108,8 @@ pub(crate) struct Layout {
     /// The positions of the key columns in `columns`. The key is the primary key, or else a unique
     /// index on `NOT NULL` columns.
     pub(crate) key: Vec<usize>,
-    /// The key columns that the key's index sorts in the opposite direction to its first column.
+    /// The key columns whose sort direction in the index is opposite to that of the first key
+    /// column.
     pub(crate) reversed: Vec<usize>,
     /// The source table's columns that the instance lacks.
     pub(crate) missing: Vec<UncapturedColumn>,
@@ -114,9 +117,9 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Returns true if a column's numeric scale was altered in the source table, but the capture
-    /// job has not yet altered the change table. Until it does, the source table's values do not
-    /// fit the columns.
+    /// Returns true if `ALTER TABLE` has changed a column's scale, but the capture job has not yet
+    /// applied that to the change table. Snapshots must wait, because values would not fit the old
+    /// scale.
     pub(crate) fn is_being_altered(&self) -> bool {
         let differs = |column: &Column| {
             column.source.as_ref().is_some_and(|(_, source)| source.scale != column.sql_type.scale)

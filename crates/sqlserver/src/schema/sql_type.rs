@@ -1,4 +1,4 @@
-//! Column types, and their logical types.
+//! SQL Server column types, and their mapping to Highwater's logical types.
 
 use std::fmt;
 
@@ -42,7 +42,8 @@ impl SqlType {
         DeclaredType::new(&self.name, Some(length), scale)
     }
 
-    /// Returns true for the types whose old values a change table never has.
+    /// Returns true for `text`, `ntext` and `image`. Change tables never store the old values of
+    /// these types.
     pub(crate) fn is_legacy_large(&self) -> bool {
         matches!(self.name.as_str(), "text" | "ntext" | "image")
     }
@@ -51,7 +52,8 @@ impl SqlType {
         self.bytes < 0 || self.is_legacy_large()
     }
 
-    /// Returns true if a key value can be sent back to the server without loss.
+    /// Returns true if a snapshot can paginate by a key column of this type, which requires sending
+    /// its values back to the server without loss.
     pub(super) fn can_page(&self) -> bool {
         !matches!(self.name.as_str(), "sql_variant" | "clr")
     }

@@ -1,4 +1,4 @@
-//! Writes the driver's values as text. Only floats use floating point, so no value is rounded.
+//! Formats the values that the `tiberius` driver returns as text, without rounding.
 
 use std::fmt::Write as _;
 
@@ -8,8 +8,10 @@ use tiberius::ColumnData;
 use tiberius::time::{DateTime2, Time};
 
 const SECONDS_PER_DAY: i64 = 86_400;
-/// The start of the year 1, in days relative to 1970. SQL Server counts dates from the year 1 or
-/// from 1900. The connector counts from 1970, because jiff cannot add 9,999 years to the year 1.
+/// The date 0001-01-01, in days relative to 1970-01-01.
+///
+/// SQL Server counts some date types from the year 1. The connector converts them to days since
+/// 1970, because `jiff` cannot add a span of 9,999 years.
 const YEAR_1: i64 = -719_162;
 const YEAR_1900: i64 = -25_567;
 const YEAR_1970: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
@@ -133,10 +135,10 @@ fn civil(value: &ColumnData<'_>) -> Option<(DateTime, u8, Option<i64>)> {
     ))
 }
 
-/// Returns, for a time on 0001-01-01 or 9999-12-31, the time that has the same nanoseconds since 1970
-/// after an overflow of 64 bits. Returns `None` for any other value.
+/// Returns the timestamp that a value on 0001-01-01 or 9999-12-31 wraps around to when it is
+/// encoded as 64-bit nanoseconds since 1970. Returns `None` for other dates.
 ///
-/// Temporal tables use these two days for the open ends of a period.
+/// Temporal tables use these two dates for the open ends of a period.
 pub(super) fn wrapped_limit(value: &ColumnData<'_>) -> Option<DateTime> {
     let (at, ..) = civil(value)?;
     let nanos = at.duration_since(YEAR_1970).as_nanos() as i64;
@@ -144,7 +146,7 @@ pub(super) fn wrapped_limit(value: &ColumnData<'_>) -> Option<DateTime> {
     is_limit.then(|| YEAR_1970.saturating_add(SignedDuration::from_nanos(nanos)))
 }
 
-/// Returns a time on the server's clock, in microseconds since 1970 on that clock.
+/// Converts a date and time value to microseconds since 1970, without any time zone adjustment.
 pub(crate) fn clock_micros(value: &ColumnData<'_>) -> Option<i64> {
     i64::try_from(civil(value)?.0.duration_since(YEAR_1970).as_micros()).ok()
 }
@@ -155,7 +157,8 @@ pub(crate) fn offset_clock(value: &ColumnData<'_>) -> Option<(i64, i32)> {
     Some((clock_micros(value)?, i32::try_from(civil(value)?.2? * 60).ok()?))
 }
 
-/// Returns a time on the server's clock as the text of a `datetime`.
+/// Formats `micros`, a local server time in microseconds since 1970, as the text of a SQL
+/// `datetime` value.
 pub(crate) fn clock_text(micros: i64) -> String {
     let at = YEAR_1970.saturating_add(SignedDuration::from_micros(
         micros.max(YEAR_1900 * SECONDS_PER_DAY * 1_000_000),

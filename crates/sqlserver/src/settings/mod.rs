@@ -1,4 +1,5 @@
-//! The configuration, under the names of Debezium's SQL Server connector.
+//! Parses the connector's configuration, which uses the same keys as Debezium's SQL Server
+//! connector.
 
 mod keys;
 pub(crate) mod url;
@@ -30,7 +31,7 @@ pub(crate) static DIALECT: Dialect = Dialect {
 pub(crate) const TASK_DATABASES: &str = "task.databases";
 pub(crate) const POLICY_EXEMPT: &str = "snapshot.row.security.exempt";
 
-/// The size of the range of table versions that each database gets when several databases share one
+/// The number of schema version numbers reserved for each database when several databases share one
 /// schema topic.
 pub(crate) const VERSIONS: u32 = 10_000;
 
@@ -50,12 +51,13 @@ pub(crate) struct Login {
     pub(crate) query_timeout: Duration,
 }
 
-/// The checked configuration of one database.
+/// The validated configuration for capturing one database.
 #[derive(Clone)]
 pub struct Settings {
     pub(crate) source: SourceSettings,
     pub(crate) login: Login,
-    /// The number that is added to the versions of this database's tables.
+    /// The start of this database's range of schema version numbers. It is added to each table's
+    /// version, so that databases that share a schema topic do not collide.
     pub(crate) version_base: u32,
     pub(crate) tables: NameFilter,
     /// Whether the operator has confirmed that row-level security hides no row from the user.
@@ -100,8 +102,8 @@ impl Settings {
         })
     }
 
-    /// Shortens the connect timeout for an operator's request. The worker gives up after 12 s, and
-    /// its own error cannot name the address.
+    /// Shortens the connect timeout to 10 s for serving an operator's request. The worker abandons
+    /// a request after 12 s, with an error that does not name the unreachable server.
     pub(crate) const fn for_operator(mut self) -> Self {
         self.login.connect_timeout = Duration::from_secs(10);
         self
@@ -114,8 +116,8 @@ impl Settings {
             || self.is_signal_table(name)
     }
 
-    /// Returns true if the table matches the table patterns but is excluded anyway: it is a
-    /// temporary work table of a table-rebuild tool, and only a wildcard selects it.
+    /// Returns true if the table patterns match the table, but it is skipped as a temporary table
+    /// of a table-rebuild tool. Only tables matched by a wildcard are skipped.
     pub(crate) fn is_left_out(&self, name: &TableName, all: &[UserTable]) -> bool {
         self.tables.accepts(&name.plain()) && !self.selects(name, all)
     }
@@ -178,8 +180,8 @@ pub(crate) fn database(config: &Config) -> &str {
     databases(config).first().copied().unwrap_or_default()
 }
 
-/// Returns the name prefix of a database's side topics. Each database has its own, so that the
-/// names stay the same when another database is added.
+/// Returns the prefix for the names of a database's auxiliary topics, such as its schema topic.
+/// Each database has its own prefix, so that adding a database renames no topics.
 fn scope(config: &Config, database: &str) -> String {
     let prefix = config.text("topic.prefix");
     if !shared::is_per_table(config) {
@@ -250,7 +252,8 @@ fn check_databases(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a condition stays inside its parentheses. Brackets quote names in T-SQL.
+/// Checks that a user-supplied SQL condition cannot break out of the parentheses that enclose it in
+/// a query. Recognizes T-SQL's `[quoted]` names.
 pub(crate) fn check_condition(condition: &str) -> Result<(), &'static str> {
     let (mut standard, mut end) = (String::new(), None);
     let mut letters = condition.chars().peekable();
@@ -282,7 +285,8 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     problems
 }
 
-/// Returns a fingerprint of the settings that decide which events a transaction has.
+/// Returns a hash of the settings that determine which change events are delivered, such as
+/// `table.include.list`. It is used to detect changes to these settings.
 pub(crate) fn fingerprint(config: &Config) -> String {
     const COUNTED: [&str; 6] = [
         "table.include.list",

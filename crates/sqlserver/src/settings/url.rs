@@ -10,7 +10,7 @@ use super::keys::TUNING;
 const DATABASES: &str = "database.names";
 const PASSWORD_VARIABLE: &str = "SQLCMDPASSWORD";
 
-/// The JDBC driver's parameters that the connector has as `driver.` keys.
+/// The JDBC URL parameters that are supported as connector settings with the prefix `driver.`.
 const DRIVER: [&str; 5] = [
     "encrypt",
     "trustServerCertificate",

@@ -51,7 +51,8 @@ impl SqlServer {
         self.write_cleanup(chunk, cleanup)
     }
 
-    /// Stores the end of a table's snapshot. The session's clock must have been read after the rows.
+    /// Records that a table's snapshot is complete. The caller must refresh the session's clock
+    /// after reading the last row, because that time is stored as the snapshot's end.
     pub(crate) fn complete(&mut self, table: &Table) {
         let job = self.context.jobs.job(&table.name).filter(|_| table.layout.key.is_empty());
         let read = job.cloned().map(|job| KeylessRead { job, until: self.session.clock.now });
@@ -113,8 +114,11 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Rejects a snapshot if row-level security may filter the table. A requested snapshot is
-    /// ended, and the result is true. An automatic snapshot stops the task with an error.
+    /// Checks for a row-level security filter on the table, and returns true if the snapshot was
+    /// abandoned because of one.
+    ///
+    /// A snapshot that an operator requested is marked as failed. An automatic snapshot returns an
+    /// error instead, which stops the task.
     pub(super) async fn refuse_filtered(
         &mut self,
         Chunk { table, job, .. }: &Chunk,
@@ -130,11 +134,11 @@ impl SqlServer {
         Ok(true)
     }
 
-    /// Rejects a snapshot if its row count shows that a hidden row-level security policy filtered
-    /// the table.
+    /// Checks whether a snapshot read too few `rows`, which indicates a hidden row-level security
+    /// policy. Returns true if the snapshot was abandoned.
     ///
-    /// A requested snapshot is marked as failed, and the result is true. An automatic snapshot
-    /// stops the task with an error.
+    /// A snapshot that an operator requested is marked as failed. An automatic snapshot returns an
+    /// error instead, which stops the task.
     async fn refuse_incomplete(
         &mut self,
         Chunk { table, job, .. }: &Chunk,
@@ -154,10 +158,11 @@ impl SqlServer {
         Err(error)
     }
 
-    /// Marks a table without a key as stale if its last snapshot may already contain the change
-    /// committed at `commit_time`. Queues another snapshot if possible.
+    /// Handles a change to a table without a key that committed before the table's last snapshot
+    /// ended. Marks the table as stale, and queues another snapshot if possible.
     ///
-    /// Without a key, consumers cannot merge the change with the snapshot's rows.
+    /// The snapshot may already include the change. Without a key, consumers cannot detect the
+    /// duplicate.
     pub(crate) fn check_overlap(&mut self, table: &Table, commit_time: i64) {
         let state = self.context.state.tables().get(&table.name);
         let read = state.and_then(|state| state.keyless_read.as_ref());

@@ -31,17 +31,17 @@ use crate::tracking::state::Cursor;
 /// limited because the query may hold a lock (rule R8).
 const PAUSE_LIMIT: Duration = Duration::from_secs(30);
 
-/// The resources of the running snapshots.
+/// The connection and retry state that a task's table snapshots share.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// The connection for snapshots, while there are any.
+    /// The dedicated connection for snapshot queries. `None` while no snapshot is running.
     reader: Option<Connection>,
     /// The tables whose last snapshot statement was blocked by a lock.
     blocked: BTreeMap<TableName, schedule::Backoff>,
 }
 
-/// The restart position after a snapshot row. The worker stores few of these positions, so the full
-/// offset is built only on demand.
+/// The position from which a restart resumes after a given snapshot row. It is converted to a full
+/// offset only on demand, because few of these positions are ever stored.
 #[derive(Debug)]
 struct RowPosition {
     before_chunk: Arc<Offset>,
@@ -257,8 +257,10 @@ impl SqlServer {
         })
     }
 
-    /// Returns the `SnapshotMark` for a table's last row: `Last` if the remaining tables of the
-    /// first snapshot are empty. A table that cannot be queried now counts as not empty.
+    /// Chooses the marker for a table's final snapshot row: `Last` if no other table in the initial
+    /// snapshot has rows left to read, and `LastOfTable` otherwise.
+    ///
+    /// A table that cannot be queried at the moment is assumed to have rows.
     async fn last_mark(&mut self, reader: &mut Connection, chunk: &Chunk) -> Result<SnapshotMark> {
         let mut after = None;
         loop {
@@ -305,8 +307,8 @@ impl SqlServer {
         }
     }
 
-    /// Writes the snapshot mark or truncate record with which consumers discard a table's old rows.
-    /// Does nothing if `cleanup` has no such record.
+    /// Writes the record, if `cleanup` requires one, that tells consumers to discard a table's old
+    /// rows. It is a snapshot marker or a truncate record.
     fn write_cleanup(&mut self, chunk: &mut Chunk, cleanup: Cleanup) -> Result<()> {
         let (lsn, position) = (self.context.offset.lsn, self.context.position());
         let point = lsn.to_string();
@@ -318,8 +320,8 @@ impl SqlServer {
             .change(table, op, origin, SourceBlock::at(lsn), |_| Arc::clone(&position))
     }
 
-    /// Writes one snapshot row. `number` counts the table's rows from 1. `last` is the
-    /// `SnapshotMark` if this is the table's last row, and `None` otherwise.
+    /// Writes one snapshot row. `number` counts the table's rows from 1. For the table's final row,
+    /// `last` gives the marker that flags the record as final.
     fn row(
         &mut self,
         Chunk { table, job, stamp }: &mut Chunk,

@@ -9,7 +9,8 @@ use crate::preflight::{Session, row_security};
 use crate::schema::TableName;
 use crate::settings::Settings;
 
-/// Returns the requested tables, after a trial read of each.
+/// Resolves the table names in a snapshot request to captured tables, and checks that each can be
+/// read.
 pub(crate) async fn resolve(settings: &Settings, arguments: &Arguments) -> Result<Vec<TableName>> {
     let Session { mut connection, database, catalog, .. } = Session::open(settings).await?;
     let mut found = Vec::new();

@@ -28,8 +28,8 @@ impl SqlServer {
         position.ends_with(&tag).then_some(reading)
     }
 
-    /// Returns the first table whose job can proceed. The offset holds the progress of only one
-    /// table, so other tables wait for one that is partly read.
+    /// Chooses the table whose snapshot is read next. A partly read table has priority, because the
+    /// offset can store the progress of only one table.
     pub(crate) fn choose_job(&mut self) -> Option<TableName> {
         let current = self.context.offset.reading.as_ref();
         let is_ended = current.is_some_and(|reading| self.reading(&reading.table).is_none());
@@ -71,9 +71,8 @@ impl SqlServer {
         }
     }
 
-    /// Pauses a table's snapshot after a lock conflict. `spent` is the duration of the blocked
-    /// query, during which no changes were streamed. The pause is longer than `spent`, so that
-    /// streaming can catch up.
+    /// Pauses a table's snapshot after a lock conflict, so that change streaming can catch up. The
+    /// pause grows with `spent`, the time for which the blocked query delayed streaming.
     pub(super) fn back_off(&mut self, name: &TableName, spent: Duration) {
         let blocked = &mut self.snapshots.blocked;
         let last = blocked.get(name).map_or(Duration::ZERO, |backoff| backoff.pause);

@@ -1,5 +1,5 @@
-//! Continues a snapshot after its last record in the trail, even if no stored offset covers that
-//! record. Data streams do not drop repeated snapshot rows.
+//! Resumes an interrupted snapshot after the last record that it wrote to the trail, even if the
+//! stored offset is older. Otherwise consumers would receive duplicate snapshot rows.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -75,8 +75,8 @@ impl SqlServer {
     }
 }
 
-/// Decodes a record key into its column values as source text, the form in which a snapshot stores
-/// its last key read.
+/// Decodes a record's JSON key into the text of each key column, so that a snapshot can resume
+/// after that row.
 fn frontier(table: &Table, key: &[u8]) -> Option<Vec<String>> {
     let key: HashMap<String, &RawValue> = serde_json::from_slice(key).ok()?;
     let text = |index: usize| match key.get(&table.layout.columns.get(index)?.name)?.get() {

@@ -50,8 +50,8 @@ impl SqlServer {
         }
     }
 
-    /// Stops reading a table and removes its state. Returns true if the name is still selected but
-    /// no table has it any more.
+    /// Stops reading a table and removes its state. Returns true if the settings still select
+    /// `name`, but no table of that name exists.
     pub(super) fn forget(
         &mut self,
         name: &TableName,
@@ -89,9 +89,10 @@ impl SqlServer {
         Ok(!exists && is_selected)
     }
 
-    /// Removes the snapshot state of stale tables that have been dropped, renamed or deselected
-    /// since their capture ended. Returns the names that the settings still select but that no
-    /// longer exist.
+    /// Removes the snapshot state of tables that lost their capture instance and were later
+    /// dropped, renamed or deselected.
+    ///
+    /// Returns the names that the settings still select but that no longer exist.
     pub(super) fn forget_untracked(&mut self, all: &[UserTable]) -> Vec<TableName> {
         let is_untracked = |(name, jobs): &(&TableName, &TableJobs<Cursor>)| {
             jobs.stale_reason().is_some() && !self.session.catalog.has(name)
@@ -108,8 +109,8 @@ impl SqlServer {
         departed
     }
 
-    /// Returns the selected table names that were described to consumers before the connector
-    /// started over, and that no longer exist.
+    /// Returns the tables that consumers know from before the connector was reset, and that the
+    /// settings still select, but that no longer exist.
     pub(super) fn departed_before_start(&self, all: &[UserTable]) -> Vec<TableName> {
         let described = self.context.output.history.current();
         let names = described.iter().filter_map(|description| TableName::parse(&description.table));
@@ -117,10 +118,10 @@ impl SqlServer {
         names.filter(|name| is_gone(name) && self.settings.selects(name, all)).collect()
     }
 
-    /// Tells consumers about dropped tables whose drop is not yet recorded in a table description.
+    /// Reports to consumers any table drops that a crash left unreported.
     ///
-    /// A table is removed from the stored state before its drop is written. The process may be
-    /// killed between the two writes.
+    /// A dropped table is removed from the stored state before its drop is published, and the
+    /// process may be killed between the two writes.
     pub(crate) async fn recover_drops(&mut self) -> Result<()> {
         let (history, mut forgotten) = (&self.context.output.history, Vec::new());
         for description in history.current() {
@@ -151,8 +152,10 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Tells consumers that a name no longer exists. A table that the user cannot see counts as
-    /// dropped only if the user may see all tables.
+    /// Tells consumers that no table called `name` exists any more.
+    ///
+    /// It is reported as dropped only if the user may see all tables. Otherwise the table might
+    /// merely be invisible to the user.
     pub(super) async fn depart(&mut self, name: &TableName, all: &[UserTable]) -> Result<()> {
         // Under `initial_only`, a copy shows its table as it was read, until the connector starts over.
         if !self.streams() && self.context.offset.state.is_some() {

@@ -31,10 +31,11 @@ pub(super) fn earlier_names(history: &SchemaHistory, resolved: &Resolved) -> Vec
     names
 }
 
-/// Determines how a schema change affects the rows that consumers already have. `type_changes`
-/// counts the statements that have altered the type of a captured column since the previous
-/// version, and `revealed` lists the columns that are no longer hidden. Consumers may still have
-/// values under the column names in `used_names`.
+/// Determines whether a schema change makes the rows already delivered to consumers out of date.
+///
+/// `type_changes` is the number of column type changes since the previous schema version.
+/// `revealed` lists the columns that are no longer excluded or masked. `used_names` lists the
+/// column names of earlier versions, under which consumers may still hold values.
 pub(super) fn drift(
     change: Option<&SchemaChange>,
     type_changes: u32,

@@ -27,8 +27,8 @@ use state::{Cursor, TableState};
 const CATALOG: &str = "catalog";
 const HIDDEN_COLUMNS: &str = "hidden columns";
 
-/// The largest difference, in microseconds, between the times that `sys.tables` and
-/// `cdc.ddl_history` have for one statement.
+/// The tolerance, in microseconds, for comparing a DDL statement's time in `sys.tables` with its
+/// time in `cdc.ddl_history`.
 const DDL_TIME_TOLERANCE: i64 = 1_000_000;
 
 /// The capture instance from which a table is to be read.
@@ -124,7 +124,8 @@ impl SqlServer {
         self.settings.source.snapshot.streams()
     }
 
-    /// Returns true if the task continues although a table's unread changes are gone.
+    /// Returns true if a table's capture instance was dropped or replaced, losing unread changes,
+    /// and the task will continue anyway.
     pub(crate) fn has_lost_instance(&self) -> Result<bool> {
         let instances = &self.session.catalog.instances;
         let exists = |capture: &Capture| instances.iter().any(|instance| capture.is(instance));
@@ -172,8 +173,8 @@ impl SqlServer {
         Ok(due)
     }
 
-    /// Reconciles the tables with the catalog and the offset. Returns true if any table has
-    /// changed. [`Self::announce`] must follow before any row is written.
+    /// Updates the captured tables to match the current capture instances and offset. Returns true
+    /// if any table changed. Call [`Self::announce`] afterwards, before writing any row.
     pub(crate) async fn adopt_tables(&mut self, is_changed: bool) -> Result<bool> {
         if is_changed && self.settings.source.follows_ids {
             self.follow_renames();
@@ -209,7 +210,8 @@ impl SqlServer {
         Ok(true)
     }
 
-    /// Starts to read a table from the chosen instance, and queues the snapshot that this requires.
+    /// Starts reading a table from the chosen capture instance, and queues a snapshot if one is
+    /// needed.
     fn adopt(&mut self, choice: &Choice) -> Result<()> {
         let Choice { name, instance, continuity, .. } = choice;
         let stored = self.context.state.tables().get(name).cloned();

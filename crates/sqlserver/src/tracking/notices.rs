@@ -1,11 +1,13 @@
 //! Tells consumers about a table's new schema version, and responds if its values changed without
 //! row events (rule R7).
 //!
-//! Once the new table description is stored, a restart can no longer detect the schema change. Any
-//! snapshot job that the change requires is therefore stored first, then the `ddl` record is
-//! written, and then the description. A gap record cannot be derived again, so its text is stored
-//! with the table until it is written. So is the schema change of a `ddl` record that must wait for
-//! the end of a source transaction, because the description cannot wait.
+//! Once the new table description is stored, a restart can no longer detect the schema change. The
+//! order of writes is therefore: any snapshot job that the change requires, then the `ddl` record,
+//! then the description.
+//!
+//! Two kinds of record cannot be derived again after a restart, so they are kept in the table's
+//! state until they are written. One is a gap record. The other is a `ddl` record that must wait
+//! for the end of a source transaction.
 
 use std::sync::Arc;
 
@@ -27,20 +29,22 @@ use crate::source::SqlServer;
 /// them.
 pub(crate) const LOST_CHANGES: &str = "lost changes";
 
-/// The records that must still be written to tell consumers about a new table version: its
-/// description, `ddl` record and gap record.
+/// A pending announcement of a table's new schema version. It is written as a table description, a
+/// `ddl` record and, if changes were lost, a gap record.
 #[derive(Debug)]
 pub(super) struct Notice {
     pub(super) name: TableName,
     pub(super) version: u32,
-    /// The source position of the records. `None` if they had to wait for the end of a transaction
-    /// and need a new position.
+    /// The source position for this announcement's records. `None` if they were delayed until the
+    /// end of a transaction, and need a new position.
     pub(super) position: Option<String>,
     pub(super) description: Option<Arc<TableDescription>>,
     pub(super) change: Option<SchemaChange>,
-    /// The text of the gap record, if a snapshot replaces changes.
+    /// The message of the gap record, which tells consumers that changes were lost and that a
+    /// snapshot replaces them.
     pub(super) gap: Option<String>,
-    /// The source names of newly delivered columns, which may have values in existing rows.
+    /// The columns that this schema version delivers for the first time, by their names in the
+    /// source table. Existing rows may already have values in them.
     pub(super) added_columns: Vec<String>,
 }
 
@@ -62,7 +66,8 @@ impl Notice {
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     pub(super) waiting: Vec<Notice>,
-    /// The position of the newest notice. Streams drop a record whose position is not higher.
+    /// The source position of the latest schema change announcement. The next must be higher, or
+    /// data streams would drop it as a duplicate.
     last_position: String,
     last_time: i64,
 }
@@ -74,10 +79,11 @@ impl Notices {
 }
 
 impl SqlServer {
-    /// Returns a position for a `Notice` that sorts after the last transaction and all earlier
-    /// notices. A switch to another capture instance gets the same position after every restart.
-    /// Other schema changes have no known place in the log, so their position uses the current
-    /// time.
+    /// Allocates a source position for a schema change record, after the last transaction and all
+    /// earlier schema changes.
+    ///
+    /// For a `switch` to another capture instance, the position is the same after every restart.
+    /// Other schema changes have no known LSN, so their position includes the current time.
     pub(super) fn notice_position(&mut self, switch: Option<&Instance>) -> String {
         let (lsn, notices) = (self.context.offset.lsn.sortable(), &mut self.notices);
         let fixed = switch.map(|instance| format!("{lsn}+{:08x}", instance.id));
@@ -88,10 +94,11 @@ impl SqlServer {
         notices.last_position.clone()
     }
 
-    /// Writes the pending schema change notices. In the middle of a source transaction, only their
-    /// table descriptions are written.
+    /// Writes the pending schema change announcements.
     ///
-    /// A record with a later position would make streams drop the transaction's remaining events.
+    /// In the middle of a source transaction, only the table descriptions are written. The other
+    /// records must wait, because their later position would make data streams drop the rest of the
+    /// transaction as duplicates.
     pub(crate) async fn announce(&mut self) -> Result<()> {
         let mut notices = std::mem::take(&mut self.notices.waiting);
         for notice in &mut notices {
@@ -135,7 +142,8 @@ impl SqlServer {
         Ok(())
     }
 
-    /// Adds a notice's schema change to the stored state of its table, or removes it from there.
+    /// Saves a delayed schema change in its table's state, so that it survives a restart. If
+    /// `is_unwritten` is false, the change has been written and is removed instead.
     fn set_unwritten(&mut self, notice: &Notice, is_unwritten: bool) {
         let Some(change) = &notice.change else { return };
         // The table may have been renamed since. A dropped table has no state.
@@ -233,9 +241,11 @@ impl SqlServer {
         ))
     }
 
-    /// Takes a new snapshot or marks the table as stale after its values changed without row
-    /// events. With `table.change.handling.mode=fail` the table becomes stale, because that mode
-    /// stops the task only for lost changes.
+    /// Handles a table whose values changed without change events, by queuing a new snapshot or
+    /// marking the table as stale.
+    ///
+    /// `table.change.handling.mode=fail` also marks it as stale, because that mode stops the task
+    /// only for lost changes.
     pub(super) fn respond_to_drift(&mut self, name: &TableName, reason: String) {
         tracing::warn!(code = code::TABLE_CHANGED, "{name} changed without row events: {reason}");
         // Under `initial_only`, a table whose snapshot is complete is not read again.
@@ -249,9 +259,8 @@ impl SqlServer {
         }
     }
 
-    /// Handles the changes lost when a table's new capture instance started too late to continue
-    /// from the old one. Returns the text of the gap record if a snapshot replaces the lost
-    /// changes.
+    /// Handles the changes lost because a table's new capture instance began too late. If a
+    /// snapshot is queued to replace them, returns the message for the gap record.
     pub(super) fn respond_to_loss(
         &mut self,
         name: &TableName,
@@ -303,9 +312,10 @@ impl SqlServer {
     }
 }
 
-/// Queues a snapshot job that repairs the rows that consumers hold. If the table's first snapshot
-/// has not begun, that snapshot serves as the repair. It then gets a new id, so that a restart does
-/// not resume after rows that are already in the trail.
+/// Queues a snapshot job to correct the rows that consumers hold.
+///
+/// If the table's first snapshot has not begun, that snapshot is used instead. It gets a new id, so
+/// that a restart does not resume after outdated rows in the trail.
 fn queue_repair(table: &mut TableJobs<Cursor>, repair: Job<Cursor>) {
     for job in table.jobs.iter_mut().filter(|job| job.is_first && !job.cursor.is_begun) {
         job.cursor.id = JobId::default();

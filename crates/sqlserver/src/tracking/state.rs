@@ -1,5 +1,5 @@
-//! The entries of the state topic (rule P9): each table's capture instance and snapshots.
-//! Their JSON is a stored format: fields may only be added.
+//! The entries of the state topic (rule P9): each table's capture instance and snapshot jobs. They
+//! are saved as JSON, so fields may be added but not changed or removed.
 
 use std::collections::VecDeque;
 
@@ -27,15 +27,16 @@ impl Default for JobId {
     }
 }
 
-/// SQL Server's part of a snapshot job. The last key read is in the offset.
+/// The SQL Server-specific state of a snapshot job. It omits the last key read, which is stored in
+/// the offset.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cursor {
     pub(crate) id: JobId,
     /// Whether consumers may have rows of the table from before this job.
     pub(crate) has_old_keys: bool,
-    /// The number of earlier snapshot attempts for a table without a key that changed while it was
-    /// read.
+    /// The number of times that this snapshot was repeated because the table has no key and changed
+    /// while it was read.
     pub(crate) attempts: u32,
     pub(crate) is_begun: bool,
 }
@@ -47,8 +48,8 @@ impl Cursor {
         Self { has_old_keys: true, ..Self::default() }
     }
 
-    /// Returns the suffix of this job's record positions, by which a restart finds the records in
-    /// the trail.
+    /// Returns a tag that identifies this snapshot job and its sort `order`. The tag ends the
+    /// position of each record, so that a restart can find the job's records in the trail.
     pub(crate) fn tag(&self, order: &str) -> String {
         format!("{:08x}", self.id.0 ^ hash(order))
     }
@@ -77,11 +78,12 @@ pub(crate) struct KeylessRead {
 pub struct TableState {
     pub(crate) capture: Capture,
     pub(crate) keyless_read: Option<KeylessRead>,
-    /// The text of a gap record that may not be in the trail yet.
+    /// The message of a gap record, which reports lost changes to consumers. It is kept here until
+    /// the record is known to be written.
     pub(crate) unwritten_gap: Option<String>,
     /// The schema changes whose `ddl` records wait for the end of a source transaction.
     pub(crate) unwritten_changes: Vec<SchemaChange>,
-    /// The table's partitions at the last check for `ALTER TABLE … SWITCH`.
+    /// A summary of the table's partitions, taken at the last check for `ALTER TABLE … SWITCH`.
     pub(crate) partitions: Option<Partitions>,
 }
 
@@ -103,13 +105,14 @@ struct StoredOutcome {
     state: Ending,
     rows: u64,
     job: Job<Cursor>,
-    /// The value of [`KeylessRead::until`].
+    /// The server's local time at which the last snapshot of a table without a key ended. See
+    /// [`KeylessRead::until`].
     read_until: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stale: Option<String>,
 }
 
-/// The state and the snapshots of a table, which share one entry.
+/// One table's entry in the state topic: its capture state and its snapshot jobs.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoredTable {

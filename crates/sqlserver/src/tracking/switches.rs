@@ -14,22 +14,25 @@ use crate::error::Result;
 use crate::preflight::Session;
 use crate::source::SqlServer;
 
-/// A summary of a table's partitions at one check. Its JSON is a stored format.
+/// A summary of a table's partitions, used to detect `ALTER TABLE … SWITCH`. It is saved as JSON in
+/// the state topic, so its serialized form must stay compatible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Partitions {
     /// A checksum of the ids of the partitions' heaps or B-trees.
     checksum: i64,
     /// The number of partitions that have rows.
     filled: i64,
-    /// The time on the server's clock up to which switches have been handled.
+    /// The server's local time of the last `ALTER TABLE … SWITCH` on this table that has been
+    /// handled.
     switched: i64,
 }
 
 impl Partitions {
-    /// Returns true if a switch has happened since `earlier`.
+    /// Returns true if an `ALTER TABLE … SWITCH` has moved rows since the summary `earlier` was
+    /// taken.
     ///
-    /// A switch exchanges a partition that has rows for an empty one. An index rebuild changes only
-    /// the checksum, and ordinary writes change only the number of filled partitions.
+    /// A switch changes both the checksum and the number of non-empty partitions. An index rebuild
+    /// changes only the checksum, and ordinary writes change only that number.
     const fn shows_switch(self, earlier: Self) -> bool {
         self.switched > earlier.switched
             || self.checksum != earlier.checksum && self.filled != earlier.filled
@@ -37,8 +40,8 @@ impl Partitions {
 }
 
 impl SqlServer {
-    /// Reads each table again, or marks it as stale, if it took part in a switch since the last
-    /// check.
+    /// Finds the tables affected by `ALTER TABLE … SWITCH` since the last check. Queues a new
+    /// snapshot of each, or marks it as stale.
     pub(crate) async fn check_switches(&mut self) -> Result<()> {
         let Session { connection, database, .. } = &mut self.session;
         let statements = connection.all(sql::SWITCHES).await;

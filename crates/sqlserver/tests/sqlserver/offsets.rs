@@ -41,7 +41,7 @@ struct Fixture {
     database: TestDatabase,
     connector: SqlServerConnector,
     config: Config,
-    /// Debezium's offset before the changes.
+    /// An offset in Debezium's format that points before the test's changes.
     start: SourceOffset,
 }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::double::TestDatabase;
 
-/// A log that stores the position of every record at once.
+/// A test log that saves the source offset as soon as each record is written.
 #[derive(Default)]
 struct Log {
     records: Mutex<Vec<SourceRecord>>,

@@ -1,5 +1,5 @@
-//! The AsyncAPI 3.0 document of a stream, from the client's perspective: one channel that it
-//! receives from.
+//! Builds the AsyncAPI 3.0 document of a stream. The document describes one channel, from which the
+//! client receives records.
 
 use serde_json::{Value, json};
 
@@ -8,8 +8,10 @@ use crate::format::schema;
 use crate::resource::edits::EDITABLE;
 use crate::resource::{BASE, Resource};
 
-/// Returns the differences between two documents as a merge patch for `asyncApi`. Returns `None` if
-/// a non-editable field differs.
+/// Compares two AsyncAPI documents and returns the changes as a JSON merge patch for the stream's
+/// `asyncApi` attribute.
+///
+/// Returns `None` if a field that operators may not edit has changed.
 pub(super) fn difference(mut before: Value, mut after: Value) -> Option<Value> {
     let mut patch = json!({});
     for (name, place) in EDITABLE {

@@ -1,5 +1,6 @@
-//! The REST routes: stream resources, their status and their AsyncAPI documents. No other folder
-//! uses it.
+//! The REST routes for stream resources, their status and their AsyncAPI documents.
+//!
+//! No other module folder of this crate may import from this module.
 
 mod asyncapi;
 pub(crate) mod rest;

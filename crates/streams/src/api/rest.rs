@@ -68,8 +68,8 @@ async fn describe(
     Ok(as_yaml(&document(&service, &*service.registry.get(&name)?, &headers)))
 }
 
-/// Edits the AsyncAPI document. The body is either the whole edited document or only the changed
-/// fields.
+/// Handles a request that edits a stream's AsyncAPI document. The YAML body is either the whole
+/// edited document or only the changed fields.
 async fn edit(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
@@ -169,8 +169,8 @@ async fn change(
     Ok(stored(&service, &headers, StatusCode::OK, &stream).await)
 }
 
-/// Builds the response to a create or update: the stream, with its warnings as the envelope's
-/// messages.
+/// Builds the response to a request that creates or updates a stream. The response contains the
+/// stream and lists its warnings as messages.
 async fn stored(
     service: &Service,
     headers: &HeaderMap,
@@ -186,7 +186,8 @@ async fn stored(
     (status, axum::Json(body)).into_response()
 }
 
-/// Applies a merge patch. If the patch changes anything, the stream's connections are closed.
+/// Applies a JSON merge patch to a stream's configuration. If the patch changes anything, the
+/// stream's connections are closed.
 async fn apply(service: &Service, name: &str, patch: &Value) -> Result<Arc<Stream>, ApiError> {
     let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     let stream = service.registry.get(name)?;
@@ -213,7 +214,7 @@ async fn remove(
     Ok(envelope(StatusCode::OK, json!([]), Value::Null))
 }
 
-/// Stores a stream, then activates it in the registry.
+/// Writes a stream's configuration to the state topic, then makes the stream available to clients.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
     let topic = &service.config.state_topic;
     store::store(service.log.as_ref(), topic, name, &resource).await.map_err(not_stored)?;
@@ -236,7 +237,8 @@ fn checked(document: &Value) -> Result<Resource, ApiError> {
     })
 }
 
-/// Requires the body's `Content-Type` to be one of `types` (rule A3).
+/// Requires the body's `Content-Type` to be one of `types` (rule A3 in
+/// `docs/reference/invariants.md`).
 fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), ApiError> {
     let given = headers.get(header::CONTENT_TYPE).and_then(|given| given.to_str().ok());
     let media = given.and_then(|given| given.split(';').next()).unwrap_or_default().trim();

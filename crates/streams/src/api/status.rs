@@ -76,7 +76,8 @@ fn brief(stream: &Stream) -> Value {
     })
 }
 
-/// Summarizes the connections' activity in one sentence (rule U4).
+/// Returns one sentence that tells an operator what a stream's connections are currently doing
+/// (rule U4 in `docs/reference/invariants.md`).
 fn activity(sessions: &[Arc<SessionStatus>]) -> String {
     let lags: Vec<Option<i64>> = sessions.iter().map(|session| session.lag()).collect();
     let behind = lags.iter().filter(|lag| lag.is_some_and(|lag| lag > 0)).count();
@@ -91,7 +92,8 @@ fn activity(sessions: &[Arc<SessionStatus>]) -> String {
     }
 }
 
-/// Describes a connection. 64-bit numbers are written as strings (rule U1).
+/// Returns a connection's status as JSON. 64-bit numbers are written as strings, because JavaScript
+/// would round them (rule U1 in `docs/reference/invariants.md`).
 fn describe(session: &SessionStatus) -> Value {
     let progress = *session.progress.lock();
     json!({
@@ -109,7 +111,8 @@ fn describe(session: &SessionStatus) -> Value {
     })
 }
 
-/// Returns the trail's watermarks, or the error that prevented reading them.
+/// Returns the start and end offsets (watermarks) of a stream's topic partition as JSON, or the
+/// error that prevented reading them.
 async fn trail(service: &Service, source: &TopicPartition) -> Value {
     match service.log.watch(source).await {
         Ok(edges) => {

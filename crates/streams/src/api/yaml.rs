@@ -1,5 +1,7 @@
-//! Writes JSON as block-style YAML. Scalars and keys other than plain words keep their JSON form,
-//! which is valid YAML 1.2.
+//! Converts JSON to block-style YAML.
+//!
+//! Scalar values are written in JSON syntax, which is also valid YAML 1.2. Keys are quoted as in
+//! JSON unless they are plain words.
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
-//! A chunk is the formatted result of one fetch. It depends only on the read position, so all
-//! connections at that position can send it.
+//! Fetches records and formats them as a chunk of JSON output. All connections at the same read
+//! position can send the same chunk.
 
 use std::sync::Arc;
 
@@ -16,35 +16,40 @@ use crate::source::cursor::{Cursor, Interruption};
 use crate::source::overlap;
 use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
-/// Maximum size of a chunk in bytes. Records can grow considerably when they are formatted.
+/// Maximum size in bytes of the JSON that is formatted in one step (a chunk). The fetch size is not
+/// a sufficient limit, because formatting can make records much larger.
 const LONGEST: usize = 4 << 20;
 
 /// The formatted records of one fetch, shared by all connections at the same position.
 pub(crate) struct Chunk {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) bytes: usize,
-    /// The number of duplicates that were suppressed.
+    /// The number of duplicate records that were left out of this chunk.
     pub(crate) suppressed: u64,
-    /// The read state after this chunk, or the reason to close. Records before an error are
-    /// complete and are still sent.
+    /// The state from which the next chunk is read, or the reason to close the connection. The
+    /// chunk's records are valid and are sent in both cases.
     pub(crate) next: Result<Arc<ReadState>, CloseReason>,
 }
 
-/// The read state that determines the next chunk.
+/// The read position and processing state from which the next chunk of formatted records is
+/// produced.
 #[derive(Clone)]
 pub(crate) struct ReadState {
     pub(crate) cursor: Cursor,
     pub(crate) processor: Processor,
     pub(crate) on_gone: OnGone,
-    /// A `pos` that resumes from here, or None if this is not a safe point to store one.
+    /// The token (`pos`) with which a client can resume from this state. `None` if resuming here
+    /// would not be safe.
     pub(crate) pos: Option<String>,
     pub(crate) schemas: Arc<SchemaCache>,
-    /// The most recently used schema topic, with its server name.
+    /// The most recently used schema topic, which stores table descriptions, paired with the name
+    /// of the source server that it belongs to.
     pub(crate) tables: Option<(String, Arc<SchemaTopic>)>,
 }
 
 impl ReadState {
-    /// Returns true if two read states in the same fan-out group will produce the same chunks.
+    /// Returns true if reading from this state and from `other` yields the same formatted records.
+    /// Both states must belong to the same `FanoutGroup`.
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || (self.cursor.stands_with(&other.cursor)
@@ -52,8 +57,10 @@ impl ReadState {
                 && self.processor.stands_with(&other.processor))
     }
 
-    /// Waits for records and formats them as a chunk. `end` receives the fetch's end offset and
-    /// returns the offset at which the chunk should stop.
+    /// Waits for records and formats them as a chunk.
+    ///
+    /// The callback `end` can shorten the chunk. It receives the offset at which the fetched
+    /// records end, and returns the offset at which the chunk should end.
     pub(crate) async fn read(mut self, end: impl FnOnce(i64) -> i64) -> Chunk {
         let mut batch = self.processor.begin_batch();
         let mut suppressed = 0;
@@ -108,7 +115,10 @@ impl ReadState {
         Ok(())
     }
 
-    /// Searches `records` for the end of a transaction, and loads the aliases that they need.
+    /// Searches `records` for the end of the transaction that `extent` tracks.
+    ///
+    /// Filter rules also match the names that tables and columns had before a rename, so those
+    /// names are loaded as needed.
     async fn extend(&self, extent: &mut Extent, records: &[ReadRecord]) -> Result<(), CloseReason> {
         while let Some(missing) = self.processor.extend(extent, records)? {
             self.processor.context().load_aliases(&missing).await?;
@@ -123,8 +133,8 @@ impl ReadState {
         Ok(())
     }
 
-    /// Reads ahead until the transaction's end is found, or until no further record of it arrives
-    /// within the timeout.
+    /// Reads ahead in the topic to find the end of the transaction that `extent` tracks. Gives up
+    /// if the transaction's next record does not arrive within `transaction_wait`.
     async fn read_ahead(&mut self, mut extent: Extent) -> Result<(), CloseReason> {
         let mut ahead = self.cursor.clone();
         let patience = ahead.limits.transaction_wait;
@@ -149,7 +159,9 @@ impl ReadState {
         Ok(())
     }
 
-    /// Resumes after purged records if `onGone` allows it. Otherwise returns the reason to close.
+    /// Handles an interrupted read. If retention deleted the next records and the `onGone` option
+    /// allows it, reading continues after the gap. Otherwise returns the reason to close the
+    /// connection.
     async fn interrupted(
         &mut self,
         interruption: Interruption,

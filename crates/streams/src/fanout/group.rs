@@ -1,9 +1,9 @@
-//! Connections to a stream with the same options share their chunks, so each chunk is formatted
-//! once and sent many times.
+//! Shares formatted records among the connections that read a stream with the same options. Each
+//! chunk of records is formatted once and sent many times.
 //!
-//! Each chunk is built by its own task, so no client can block another. A client that falls behind
-//! the cached chunks has its chunks rebuilt from the log, and rejoins the others at one of their
-//! chunk boundaries.
+//! Each chunk is built by its own task, so no client can block another. If a client is too slow to
+//! use the cached chunks, its chunks are rebuilt from the log. The client shares chunks again once
+//! it reaches an offset at which a shared chunk starts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -23,21 +23,25 @@ use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{ConnectionRequest, TransactionDelivery};
 use crate::resource::qos::{OnGone, QualityOfService};
 
-/// Cache size in bytes per connection beyond the first. `MAX_CACHE_BYTES` is the upper limit.
+/// The number of bytes by which the shared cache of formatted records may grow for each connection
+/// after the first. The total is capped at `MAX_CACHE_BYTES`.
 const CACHE_BYTES_PER_CONNECTION: usize = 2 << 20;
 const MAX_CACHE_BYTES: usize = 32 << 20;
-/// Estimated memory of a chunk in bytes, excluding its text.
+/// The estimated memory overhead in bytes of one cached chunk of records, in addition to its JSON
+/// text.
 const OVERHEAD: usize = 4 << 10;
-/// The idle time of a trail after which the cache is emptied.
+/// The cache of formatted records is emptied when no new record has arrived for this long.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// The key of a fan-out group: everything besides the stream and position that determines a
-/// connection's output.
+/// The options that determine a connection's output. Connections to one stream share formatted
+/// records only if their keys are equal.
 #[derive(PartialEq, Eq)]
 pub(crate) struct FanoutKey {
     topic: (Uuid, i32),
-    /// The leader epoch when the connection opened. Truncation raises the epoch, so later
-    /// connections never share chunks read before it.
+    /// The partition's leader epoch when the connection opened.
+    ///
+    /// Truncating the log raises the epoch. A connection opened after a truncation therefore never
+    /// receives cached records from before the truncation.
     leader_epoch: Option<i32>,
     sight: Option<Sight>,
     asked: (QualityOfService, TransactionDelivery, OnGone),
@@ -59,8 +63,11 @@ impl FanoutKey {
     }
 }
 
-/// The connections with equal `FanoutKey`. Each holds one reference, so the reference count is the
-/// number of connections.
+/// A group of connections that have equal options (`FanoutKey`) and therefore share formatted
+/// records.
+///
+/// Each connection holds one `Arc` of the group, so the reference count is the number of
+/// connections.
 pub(crate) struct FanoutGroup {
     pub(crate) terms: FanoutKey,
     pub(crate) log_status: LogStatusCache,
@@ -71,17 +78,20 @@ pub(crate) struct FanoutGroup {
 /// the work.
 pub(crate) struct PendingChunk {
     pub(crate) from: Arc<ReadState>,
-    /// Resolves to `None` if the task was aborted or panicked.
+    /// A future that yields the chunk, or `None` if the task that builds the chunk was aborted or
+    /// panicked.
     pub(crate) chunk: Shared<BoxFuture<'static, Option<Arc<Chunk>>>>,
 }
 
 #[derive(Default)]
 struct ChunkCache {
-    /// The live chunks, by start offset.
+    /// Weak references to the chunks that are in use or cached, keyed by each chunk's start offset.
     known: BTreeMap<i64, Vec<Weak<PendingChunk>>>,
-    /// The number of insertions left before dead entries are removed from `known`.
+    /// The number of insertions left until the weak references to dropped chunks are removed from
+    /// `known`.
     until_sweep: usize,
-    /// The most recent chunks, each with its size in bytes.
+    /// The most recently built chunks of formatted records, which are cached for slower
+    /// connections. Each is paired with its size in bytes.
     kept: VecDeque<(Arc<PendingChunk>, usize)>,
     bytes: usize,
 }
@@ -91,8 +101,8 @@ impl FanoutGroup {
         Arc::new(Self { terms, log_status: LogStatusCache::default(), shelf: Mutex::default() })
     }
 
-    /// Returns the next chunk for a connection at `from`, and starts building it if no matching
-    /// chunk exists.
+    /// Returns the next chunk of formatted records for a connection whose read state is `from`.
+    /// Starts building the chunk unless a matching one already exists.
     pub(crate) fn next(self: &Arc<Self>, from: &Arc<ReadState>) -> Arc<PendingChunk> {
         let mut shelf = self.shelf.lock();
         let known = shelf.known.get(&from.cursor.next()).into_iter().flatten().rev();
@@ -133,8 +143,8 @@ async fn make(
 }
 
 impl PendingChunk {
-    /// Returns true if this chunk can be used for `from`. A failed chunk is not reused, so that the
-    /// read is retried.
+    /// Returns true if a connection whose read state is `from` can send this chunk next. A chunk
+    /// whose read failed is not reused, so that the read is retried.
     fn serves(&self, from: &ReadState) -> bool {
         let is_good = |chunk: Arc<Chunk>| chunk.next.is_ok();
         self.from.stands_with(from)
@@ -149,14 +159,16 @@ impl ChunkCache {
         coming
     }
 
-    /// Removes dead entries and returns the number of remaining offsets.
+    /// Removes the weak references to chunks that were dropped. Returns the number of start offsets
+    /// that still have a chunk.
     fn sweep(&mut self) -> usize {
         self.known.values_mut().for_each(|all| all.retain(|it| it.strong_count() > 0));
         self.known.retain(|_, all| !all.is_empty());
         self.known.len()
     }
 
-    /// Returns the highest offset above `from` and up to `end` at which a chunk starts.
+    /// Returns the highest start offset of a known chunk that is greater than `from` and at most
+    /// `end`.
     fn last_beginning(&self, from: i64, end: i64) -> Option<i64> {
         Some(*self.known.range(..=end).next_back()?.0).filter(|offset| *offset > from)
     }

@@ -1,4 +1,5 @@
-//! The trail and connector status reported in heartbeats, queried once for many connections.
+//! Queries the topic and connector status that heartbeats report. The result is cached, so that
+//! many connections share one query.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::pipeline::stream_context::StreamContext;
 use crate::source::log::Log;
 use crate::time;
 
-/// The timeout of a status query, and the time for which its result is cached.
+/// The time for which the status reported in heartbeats is cached. It is also the timeout for
+/// querying that status.
 const FRESH: Duration = Duration::from_secs(1);
 
 /// Status fields of a heartbeat. Each is null if it does not apply or is unknown.
@@ -89,8 +91,10 @@ async fn oldest(
     Some((start, oldest))
 }
 
-/// Describes the open transaction that holds back the last stable offset, if there is one (rule
-/// L8).
+/// Describes the oldest open Kafka transaction if it is delaying delivery.
+///
+/// Readers cannot see newer records until that transaction ends (rule L8 in
+/// `docs/reference/invariants.md`).
 async fn held_by(log: &dyn Log, context: &StreamContext, edges: Watermarks) -> Option<Value> {
     if edges.last_stable >= edges.high_watermark {
         return None;

@@ -1,5 +1,6 @@
-//! Reads and formats each chunk of a topic once for all connections at the same position. Uses
-//! `pipeline` and the folders below it.
+//! Reads and formats a topic's records once for all connections at the same position.
+//!
+//! This module may import from `pipeline`, `position`, `format`, `resource` and `source`.
 
 pub(crate) mod chunk;
 pub(crate) mod group;

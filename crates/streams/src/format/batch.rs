@@ -1,4 +1,5 @@
-//! Formatted records, grouped into runs that connections can share.
+//! Collects formatted JSON records into groups (`Run`) that several connections can send without
+//! copying.
 
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use uuid::Uuid;
 
 use crate::format::cloud_event;
 
-/// Maximum size in bytes of a `Run` (records sent together) with more than one record. A run of
-/// this size fits into the smallest allowed message.
+/// Maximum size in bytes of a group of records that is sent together (`Run`), chosen to fit the
+/// smallest allowed WebSocket message. A single record may exceed it.
 const LONGEST_RUN: usize = 60 << 10;
 
 /// The log offset and the resume token (`pos`) of a formatted record.
@@ -20,35 +21,39 @@ pub(crate) struct Sent {
     pub(crate) pos: String,
 }
 
-/// Consecutive records that are always sent in the same message.
+/// Consecutive formatted records that are always sent in the same WebSocket message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Run {
-    /// A JSON array, never empty.
+    /// The records as the text of a JSON array. The array is never empty.
     pub(crate) text: Bytes,
     pub(crate) records: u64,
-    /// The last data record in the run.
+    /// The offset and resume token of the last data record in this group of records.
     pub(crate) last: Option<Sent>,
 }
 
-/// An element of a batch.
+/// One item of formatted output: a group of records or a table description.
 #[derive(Debug)]
 pub(crate) enum Piece {
     Run(Run),
-    /// The description of the rows that follow. It is sent to a client that does not have it yet.
+    /// The description of the table that the following rows belong to. It is sent only to clients
+    /// that have not received it yet.
     Table(Arc<TableDescription>),
 }
 
-/// A builder for a sequence of runs and table descriptions.
+/// A builder for formatted output, which consists of groups of JSON records (`Run`) and table
+/// descriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pieces: Vec<Piece>,
     /// Total size in bytes of all records.
     bytes: usize,
-    /// The text of the open run. `records` and `last` also describe that run.
+    /// The JSON text of the group of records (`Run`) that is currently being filled. The fields
+    /// `records` and `last` describe the same group.
     text: Vec<u8>,
     records: u64,
     last: Option<Sent>,
-    /// The CloudEvents `source`, or None if records are not wrapped in CloudEvents.
+    /// The value of the CloudEvents `source` attribute, or `None` if records are not wrapped in
+    /// CloudEvents.
     event_source: Option<String>,
 }
 
@@ -80,13 +85,15 @@ impl Batch {
         self.text = text;
     }
 
-    /// Adds a metadata record, which has no position in the trail.
+    /// Adds a metadata record, such as a heartbeat. The server generates these records, so they
+    /// have no offset in the topic.
     pub(crate) fn add(&mut self, record: &Value) {
         let write = |out: &mut Vec<u8>| out.extend_from_slice(record.to_string().as_bytes());
         self.push(cloud_event::METADATA, || Uuid::new_v4().to_string(), write);
     }
 
-    /// Adds a data record. `write` appends its JSON and receives its `pos`.
+    /// Adds a change record to the batch. The callback `write` receives the record's resume token
+    /// (`pos`) and must append the record's JSON.
     pub(crate) fn add_change(
         &mut self,
         id: &str,
@@ -111,7 +118,8 @@ impl Batch {
         self.pieces.extend(run.map(Piece::Run));
     }
 
-    /// Finishes and returns the open run, or None if it is empty.
+    /// Finishes and returns the group of records that is currently being filled. Returns `None` if
+    /// the group is empty.
     pub(crate) fn take(&mut self) -> Option<Run> {
         let records = Some(std::mem::take(&mut self.records)).filter(|records| *records > 0)?;
         self.text.push(b']');

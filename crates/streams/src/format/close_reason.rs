@@ -1,4 +1,5 @@
-//! The reasons for closing a connection: the close code, and the error record sent before it.
+//! The reasons for closing a WebSocket connection. Each reason determines the close code and the
+//! error record that the client receives last.
 
 use highwater_cdc::decode::DecodeError;
 use highwater_kafka::KafkaError;
@@ -27,9 +28,9 @@ pub(crate) enum CloseCode {
     GrantWithdrawn = 4001,
     /// The client sent an unexpected message.
     Unexpected = 4002,
-    /// Another connection took over this consumer name.
+    /// A newer connection with the same consumer name has replaced this connection.
     Fenced = 4003,
-    /// The client failed the liveness check.
+    /// The client did not answer pings in time.
     Liveness = 4004,
     /// The client has stopped reading its pending messages.
     Slow = 4011,
@@ -37,11 +38,11 @@ pub(crate) enum CloseCode {
     Reconfigured = 4012,
     /// A record cannot be truncated to fit `maxRecordSize`.
     RecordTooLarge = 4013,
-    /// Records were purged before they could be sent.
+    /// Records were deleted from the topic before they could be sent.
     Purged = 4014,
     /// The topic was truncated or recreated while the connection was open.
     HistoryChanged = 4015,
-    /// The trail contains a record that cannot be decoded.
+    /// The topic contains a record that cannot be decoded.
     Undecodable = 4016,
     /// The log cannot be read.
     LogUnavailable = 4020,

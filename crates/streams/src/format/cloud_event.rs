@@ -2,10 +2,11 @@
 
 use super::json_writer::ObjectWriter;
 
-/// The event `type` of a data record. Its `id` is the `record_id`, so a redelivery is the same
-/// event.
+/// The CloudEvents `type` of a change record. Such an event uses the `record_id` as its `id`, so a
+/// redelivered record has the same event ID.
 pub(crate) const CHANGE: &str = "io.highwater.stream.change";
-/// The event `type` of all other records. Each gets a random `id`.
+/// The CloudEvents `type` of metadata records, such as heartbeats and schemas. Each such event gets
+/// a random `id`.
 pub(crate) const METADATA: &str = "io.highwater.stream.metadata";
 
 /// Appends a CloudEvent to `out`. `write` appends the event's data.

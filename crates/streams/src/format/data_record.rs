@@ -1,4 +1,4 @@
-//! The JSON of a data record.
+//! Formats a change event as the JSON record that a client receives.
 
 use std::collections::BTreeSet;
 
@@ -15,35 +15,43 @@ use crate::resource::metafields::Meta;
 use crate::source::lineage::Aliases;
 use crate::time;
 
-/// Substrings of source type names that identify values of unbounded size, for any source.
+/// Substrings that mark a database column type as having values of unbounded size, such as `lob` in
+/// `CLOB`. The list covers all source databases.
 const LARGE_TYPES: [&str; 7] = ["lob", "text", "bytea", "json", "xml", "long", "(max)"];
 
-/// The member that holds the structured form of a DDL record.
+/// The name of the JSON member in which a DDL record describes its schema change in structured
+/// form.
 pub(super) const SCHEMA_CHANGE: &str = "schema_change";
 
-/// The values that a record truncates, withholds or masks.
+/// The values that were truncated, withheld or masked while a record was formatted. The record
+/// lists them for the client.
 #[derive(Default)]
 struct Omitted {
-    /// Original sizes in bytes of truncated values: `ddl`, `schema_change`, and columns by image.
+    /// The original size in bytes of each truncated value. Covers the `ddl` and `schema_change`
+    /// members, and the columns of the before and after images.
     cut: Map<String, Value>,
     withheld: BTreeSet<String>,
     masked: BTreeSet<String>,
 }
 
-/// The values omitted from a record, if any. Boxed, so that records that omit nothing do not pay
-/// for the collections.
+/// The values omitted from a record, if any. The box keeps this type small for records that omit
+/// nothing.
 type Omissions = Option<Box<Omitted>>;
 
 /// A record's position within its transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TransactionInfo {
-    /// The value of `transInd`.
+    /// The value of the `transInd` field, which tells the client whether this record begins,
+    /// continues or ends its transaction.
     pub(crate) indicator: Option<&'static str>,
-    /// The record's index among the transaction's records that pass the rules, from 0.
+    /// The record's zero-based index in its transaction, counting only the records that the
+    /// stream's filter rules let through.
     pub(crate) ordinal: Option<u64>,
-    /// True for the first delivered record of a transaction whose beginning was not delivered.
+    /// True if this is the first record that the client receives from a transaction, but the client
+    /// missed the transaction's beginning.
     pub(crate) is_headless: bool,
-    /// True if the transaction's end was not found.
+    /// True if the server read ahead in the topic but did not find the end of this record's
+    /// transaction.
     pub(crate) is_unfinished: bool,
 }
 
@@ -52,12 +60,15 @@ pub(crate) struct DataRecord<'a> {
     pub(crate) encoding: &'a Encoding,
     pub(crate) redaction: &'a Redaction,
     pub(crate) change: &'a ChangeEvent<'a>,
-    /// The table description, if the encoding [needs it](Encoding::reads_tables).
+    /// The description of the record's table. Present only if [`Encoding::reads_tables`] returns
+    /// true.
     pub(crate) table: Option<&'a TableDescription>,
-    /// The other names of the table and its columns, if the stream has masks or rules.
+    /// The alternative names of the record's table and columns, such as names before a rename.
+    /// Present only if the stream has masks or filter rules.
     pub(crate) aliases: Option<&'a Aliases>,
     pub(crate) info: TransactionInfo,
-    /// The size in bytes to which large values and DDL are truncated so that the record fits.
+    /// The size in bytes to which large column values and DDL text are truncated, so that the
+    /// record fits `maxRecordSize`. `None` unless the record was too large.
     pub(crate) longest: Option<u64>,
 }
 
@@ -135,7 +146,8 @@ impl DataRecord<'_> {
         record.optional(self.name(Meta::OpTsMicroSecs), self.change.commit_time_us().as_ref());
     }
 
-    /// Writes the fields that are specific to some operations.
+    /// Writes the JSON fields that only some kinds of record have, such as `snapshot` for a
+    /// snapshot row or the statement of a DDL record.
     fn write_marks(&self, record: &mut ObjectWriter<'_>, omissions: &mut Omissions) {
         let envelope = &self.change.envelope;
         match self.change.operation {
@@ -228,7 +240,8 @@ impl DataRecord<'_> {
         }
     }
 
-    /// Returns true if row images must be rewritten. Most are copied unchanged from the log.
+    /// Returns true if the record's before and after images must be rewritten column by column, for
+    /// example to mask a value. Otherwise their JSON is copied unchanged.
     fn changes_images(&self) -> bool {
         let Self { encoding, change, .. } = self;
         !change.states.is_empty()
@@ -305,7 +318,8 @@ impl DataRecord<'_> {
         None
     }
 
-    /// Returns true if a column may be truncated. Key columns never are.
+    /// Returns true if the column has a large type, such as `text`, so that its values may be
+    /// truncated. Returns false for key columns.
     fn is_large(&self, name: &str) -> bool {
         let is_large = |column: &Column| {
             let source_type = column.source_type.to_lowercase();

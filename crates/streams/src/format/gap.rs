@@ -1,11 +1,14 @@
-//! The gap record, which reports missing records and both ends of the gap (rule S3).
+//! The `GAP` record, which tells a client that it has missed records.
+//!
+//! For deleted records, it gives the offsets before and after the gap (rule S3 in
+//! `docs/reference/invariants.md`).
 
 use serde_json::{Value, json};
 
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
-/// Records that a client will not receive.
+/// The reason why a client will not receive some records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Gap {
     /// The records were deleted from the log.
@@ -16,17 +19,19 @@ pub(crate) enum Gap {
         /// The first offset after the gap, where delivery resumes.
         until: i64,
     },
-    /// The client lost a grant that it had when its position was issued. That data is omitted from
-    /// here on.
+    /// The client has lost a read permission since its resume token was issued. The tables or
+    /// columns that the permission covered are no longer delivered.
     Withdrawn,
-    /// The rest of a transaction is missing, because the source began a new delivery history
-    /// (generation) in the middle of it, for example after an offset move.
+    /// The rest of a transaction will never arrive, because the source connector restarted from a
+    /// different position in the middle of the transaction.
+    ///
+    /// This happens, for example, when an operator moves the connector's offset.
     Cut,
 }
 
 impl Gap {
-    /// Builds the gap record. It has no `pos`, so the client keeps its previous position until it
-    /// processes another record.
+    /// Builds the `GAP` record. It has no resume token (`pos`), so the client keeps its previous
+    /// token until it processes another record.
     pub(crate) fn record(self, encoding: &Encoding) -> Value {
         let op_type = encoding.meta_fields.name_or_default(Meta::OpType);
         let told = |code: &str, what: &str| json!({op_type: "GAP", "code": code, "what": what});

@@ -1,10 +1,10 @@
-//! Writes JSON objects member by member. Values from the log are copied as text, so no number is
-//! converted to a float.
+//! Writes JSON objects member by member. Values from the log are copied as text, so that numbers do
+//! not lose precision in a conversion to floating point.
 
 use highwater_connector::Json;
 use serde::Serialize;
 
-/// An object under construction at the end of a buffer.
+/// A writer that appends one JSON object to a buffer, member by member.
 #[derive(Debug)]
 pub(crate) struct ObjectWriter<'a> {
     out: &'a mut Vec<u8>,
@@ -39,7 +39,7 @@ impl<'a> ObjectWriter<'a> {
         }
     }
 
-    /// Like [`Self::optional`], for a string value.
+    /// Writes a member with a string value. Does nothing if `name` or `text` is `None`.
     pub(crate) fn text(&mut self, name: Option<&str>, text: Option<&str>) {
         if let (Some(name), Some(text)) = (name, text) {
             write_text(self.name(name), text);

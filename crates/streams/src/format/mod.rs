@@ -1,5 +1,6 @@
-//! Writes the JSON that clients receive, with grants and masks applied. Uses `resource` and
-//! `source`.
+//! Writes the JSON that clients receive, with read permissions and column masks applied.
+//!
+//! This module may import from `resource` and `source`.
 
 pub(crate) mod batch;
 pub(crate) mod close_reason;

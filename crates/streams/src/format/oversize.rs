@@ -1,4 +1,5 @@
-//! Enforces `maxRecordSize`. A larger record is either truncated and marked, or sent in chunks.
+//! Enforces the `maxRecordSize` setting. A larger record is either truncated and marked as
+//! truncated, or split into several `CHUNK` records.
 
 use serde_json::{Value, json};
 
@@ -8,10 +9,12 @@ use super::data_record::DataRecord;
 use crate::resource::encoding::{Encoding, Oversize};
 use crate::resource::metafields::Meta;
 
-/// Upper bound in bytes on a chunk record's size, excluding its text.
+/// The number of bytes reserved for the JSON fields of a `CHUNK` record, which carries one piece of
+/// an oversized record.
 const FRAME: usize = 1 << 10;
 
-/// Adds a record, truncated or chunked so that no output record exceeds `most` bytes.
+/// Adds a record to `out`. A record larger than `most` bytes is truncated or split into pieces, as
+/// the stream's encoding specifies.
 pub(crate) fn add(
     mut record: DataRecord<'_>,
     most: usize,
@@ -37,8 +40,8 @@ pub(crate) fn add(
     Ok(())
 }
 
-/// Splits a record's JSON into chunk records. Chunks have no `pos`; it is inside the reassembled
-/// record.
+/// Splits the JSON text of an oversized record into smaller records, which the client reassembles.
+/// Only the reassembled record has a resume token (`pos`).
 fn chunks(mut json: &str, most: usize, encoding: &Encoding) -> impl Iterator<Item = Value> {
     // Escaping JSON text inside a string at most doubles its size.
     let length = (most - FRAME) / 2;

@@ -1,4 +1,5 @@
-//! Applies a client's grants and a stream's masks to records. In doubtful cases the data is hidden.
+//! Hides the data that a client has no permission (grant) to read, and the columns that a stream
+//! masks. If it is uncertain whether a value may be shown, it is hidden.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use highwater_connector::TableDescription;
 use crate::resource::masks::Mask;
 use crate::source::lineage::Aliases;
 
-/// The grants and masks that apply to a connection. The default hides nothing.
+/// The read permissions (grants) and column masks that apply to a connection. The default value
+/// hides nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Redaction {
     /// The client's readable tables and columns, or `None` if no grant is needed.
@@ -40,7 +42,8 @@ impl Redaction {
             .is_some_and(|sight| !sight.has_column(table.unwrap_or_default(), column))
     }
 
-    /// Returns the mask for a column. If several match, the one that reveals the least applies.
+    /// Returns the mask that hides a column's values, if any. If several masks match, returns the
+    /// one that leaves the fewest characters visible.
     pub(super) fn mask(
         &self,
         table: Option<&str>,
@@ -51,7 +54,8 @@ impl Redaction {
         masks.min_by_key(|mask| mask.keep_last)
     }
 
-    /// Returns the table description as the client sees it, with masked columns typed as strings.
+    /// Returns the table description to send to the client. Masked columns get the type `string`,
+    /// because their values are replaced by text such as `****`.
     pub(crate) fn describe(
         &self,
         table: &Arc<TableDescription>,
@@ -66,8 +70,8 @@ impl Redaction {
         shown
     }
 
-    /// Returns a record's schema change as the client sees it. A stream with masks leaves out the
-    /// bounds of partitions, because they are column values.
+    /// Returns the JSON of a DDL record's schema change, as this client may see it. If the stream
+    /// masks columns, the bounds of table partitions are omitted, because they are column values.
     pub(super) fn schema_change(&self, change: &ChangeEvent<'_>) -> Option<String> {
         if self.masks.is_empty() {
             return change.envelope.schema_change.map(|json| json.get().to_owned());

@@ -9,7 +9,7 @@ use crate::resource::metafields::Meta;
 
 const DRAFT: &str = "http://json-schema.org/draft-04/schema#";
 
-/// Members of data records that cannot be renamed, and their types.
+/// The name and JSON type of each data record member that a stream's configuration cannot rename.
 const MARKS: [(&str, &str); 4] = [
     ("opOrdinal", "integer"),
     ("headless", "boolean"),
@@ -71,7 +71,8 @@ fn ddl(stream: &str, encoding: &Encoding) -> Value {
     schema(&format!("{stream}/ddl"), "DDL", properties, json!(["ddl"]))
 }
 
-/// Returns the schema of a DDL record's structured form. Later releases may add actions and members.
+/// Returns the JSON Schema of a DDL record's `schema_change` member. Later releases may add actions
+/// and members to `schema_change`.
 fn schema_change() -> Value {
     let (text, flag) = (json!({"type": "string"}), json!({"type": "boolean"}));
     let (id, names) = (json!({"type": ["string", "null"]}), json!({"type": ["string", "array"]}));
@@ -136,7 +137,8 @@ fn row_members(encoding: &Encoding) -> Map<String, Value> {
     properties
 }
 
-/// Returns the table-independent schemas of all record types, by name.
+/// Returns the JSON Schema of each record type, keyed by name. The schemas do not describe the
+/// columns of any particular table.
 pub(crate) fn families(encoding: &Encoding) -> Map<String, Value> {
     let (text, number) = (json!({"type": "string"}), json!({"type": "integer"}));
     let name = |meta| encoding.meta_fields.name_or_default(meta);
@@ -239,7 +241,8 @@ fn meta(encoding: &Encoding, labels: &[&str]) -> Map<String, Value> {
     .collect()
 }
 
-/// Returns the members that every row record has.
+/// Returns the names of the JSON members that every row record has, for the `required` list of its
+/// JSON Schema.
 fn required(encoding: &Encoding) -> Vec<&str> {
     [Meta::OpType, Meta::QualifiedTable, Meta::Pos, Meta::RecordId]
         .into_iter()

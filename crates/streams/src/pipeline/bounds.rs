@@ -1,4 +1,5 @@
-//! Finds the oldest and newest records of a trail, for the error that rejects a position.
+//! Finds the oldest and newest records of a stream's topic. When a client's resume position is
+//! rejected, the error lists these records as possible starting points.
 
 use highwater_cdc::decode::DedupState;
 use highwater_kafka::{KafkaError, ReadRecord, Watermarks};
@@ -9,10 +10,14 @@ use crate::pipeline::transaction::Transactions;
 use crate::source::log::{Log, Scan, decode, first_record};
 use crate::time;
 
-/// The retained range of a trail, with the `begin` values that a client can use.
+/// The oldest and newest records that a topic retains, each with the `begin` query value that
+/// starts a connection there.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Bounds {
-    /// Generation of the newest record.
+    /// The ID of the source history (generation) that the topic's newest record belongs to.
+    ///
+    /// A source connector starts a new generation when it does not continue where it stopped, for
+    /// example after an operator moves its offset.
     generation: Option<String>,
     oldest: Option<Edge>,
     newest: Option<Edge>,
@@ -21,15 +26,17 @@ pub(crate) struct Bounds {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Edge {
     offset: String,
-    /// Commit time.
+    /// The time at which the record's change was committed in the source database, in ISO 8601
+    /// format.
     time: Option<String>,
-    /// This record's `pos`, which resumes with the next record.
+    /// The record's resume token. A client that connects with this token starts at the next record.
     pos: String,
-    /// The `begin` value that starts at this record (oldest) or after it (newest).
+    /// The `begin` query value that starts a connection at this end of the topic: `earliest` for
+    /// the oldest record, or `now` for the newest.
     begin: &'static str,
 }
 
-/// Reads both ends of a trail.
+/// Reads and describes the oldest and newest records of a stream's topic partition.
 pub(crate) async fn read(
     log: &dyn Log,
     context: &StreamContext,
@@ -45,7 +52,8 @@ pub(crate) async fn read(
     })
 }
 
-/// Describes the record at `log_start`, the first one in the trail.
+/// Returns the offset, commit time and resume token of the partition's oldest record, which is at
+/// or after `log_start`.
 pub(crate) async fn oldest(
     log: &dyn Log,
     context: &StreamContext,
@@ -75,8 +83,8 @@ fn edge(
     })
 }
 
-/// Scans the last `look_back` offsets of a trail. Returns the duplicate-suppression state, the open
-/// transactions and the last record.
+/// Scans the last `look_back` offsets of a stream's topic partition. Returns the
+/// duplicate-suppression state, the open transactions and the last record.
 pub(crate) async fn scan(
     log: &dyn Log,
     context: &StreamContext,

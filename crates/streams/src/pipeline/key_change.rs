@@ -1,10 +1,15 @@
-//! Merges a key change into one update. On a per-table topic, a key change is one event written as
-//! a delete, a tombstone and a create (rule R3).
+//! Merges the records of a primary key change into one update.
 //!
-//! The delete is held until its create arrives, but only if the new key maps to the partition being
-//! read. The writer never interleaves other events. Any other new record therefore means that the
-//! create went to another partition, because the partition count was different then. Only the
-//! create gets a position, so a client that resumes before it reads the delete again.
+//! On a per-table topic, a key change is written as a delete, a tombstone and a create (rule R3 in
+//! `docs/reference/invariants.md`). If the new key maps to the partition being read, the delete is
+//! buffered until the create arrives.
+//!
+//! The source connector writes no other events between these three records. If another new record
+//! arrives first, the create went to another partition, because the topic had a different partition
+//! count when it was written.
+//!
+//! The merged update carries the resume token of the create. A client that resumes from an earlier
+//! token reads the delete again.
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::Hw;
@@ -12,24 +17,29 @@ use highwater_kafka::ReadRecord;
 
 use crate::format::batch::Sent;
 
-/// The delete of a key change, held until its create arrives.
+/// The delete record of a primary key change. It is buffered until the matching create record
+/// arrives, so that both can be sent as one update.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Held {
     pub(crate) record: ReadRecord,
     pub(crate) hw: Hw,
-    /// The delete's position, used only if the delete is sent on its own.
+    /// The offset and resume token of the delete record. They are used only if the delete is sent
+    /// alone, instead of being merged with the create into one update.
     pub(crate) sent: Sent,
 }
 
-/// The relation of a record to the key change whose delete is waiting for its create.
+/// The relation of a newly read record to a pending primary key change.
+///
+/// A key change is written as a delete, a tombstone and a create. It is pending from the delete
+/// until the create is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
-    /// The record repeats the waiting delete, because the source stopped before the create was
-    /// durable.
+    /// The record is a duplicate of the key change's delete record. The source connector writes the
+    /// delete again if it stopped before the matching create was stored.
     Again,
     Tombstone,
     Create,
-    /// A record of another event.
+    /// The record is not part of the pending primary key change.
     Other,
 }
 

@@ -1,5 +1,7 @@
-//! Turns fetched records into messages: duplicate suppression, key changes and transactions. Uses
-//! `position`, `format` and the folders below them.
+//! Turns fetched records into output records. It suppresses duplicates, merges primary key changes
+//! and tracks transactions.
+//!
+//! This module may import from `position`, `format`, `resource` and `source`.
 
 pub(crate) mod bounds;
 mod key_change;

@@ -1,5 +1,4 @@
-//! Decides what a connection sends for each trail record. This is the core of a session, and does
-//! no I/O.
+//! Decides what a connection sends for each record of its topic. This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,40 +28,43 @@ pub(crate) enum Outcome {
     Sent,
     /// The record is a duplicate and was suppressed.
     Suppressed,
-    /// The record produces no output: it is a tombstone, an early part of a multi-part event, or
-    /// excluded by the rules.
+    /// The record produces no output. For example, it is a tombstone, the buffered delete of a
+    /// primary key change, or a record that the stream's filter rules exclude.
     Passed,
-    /// The table description is needed first. No state changed; offer the record again after
-    /// [`Processor::describe`].
+    /// The record cannot be processed until its table's description is loaded. No state has
+    /// changed. Call [`Processor::describe`], then pass the record again.
     NeedsTable(RequiredTable),
-    /// The other names of the table are needed first. Offer the record again after
-    /// [`StreamContext::load_aliases`].
+    /// The record cannot be processed until the former names of its table and columns are loaded.
+    /// Call [`StreamContext::load_aliases`], then pass the record again.
     NeedsAliases(MissingAliases),
-    /// The end of the record's transaction is needed first. Offer the record again after
-    /// [`Processor::learn`].
+    /// The record cannot be processed until the end of its transaction is known. Read ahead, give
+    /// the result to [`Processor::learn`], then pass the record again.
     NeedsEnd(Extent),
-    /// Duplicate detection first needs the earlier records that were committed at or after this
-    /// time. Supply them with [`Processor::recall`].
+    /// The record cannot be checked for being a duplicate yet. Load the earlier records committed
+    /// since this time (in Unix microseconds), and give them to [`Processor::recall`].
     NeedsOverlap(i64),
 }
 
-/// A table description that a record needs.
+/// Identifies a table description that must be loaded before a record can be sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RequiredTable {
     pub(crate) key: TableKey,
-    /// The name of the server whose schema topic holds the description.
+    /// The name of the source server. The table description is stored in the topic
+    /// `<server>.schema`.
     pub(crate) server: String,
 }
 
-/// The state machine that turns trail records into output records.
+/// The state machine that turns a topic's change records into the records that a client receives.
 #[derive(Clone, Debug)]
 pub(crate) struct Processor {
     context: Arc<StreamContext>,
     qos: QualityOfService,
     dedup: DedupState,
-    /// The recently seen records of an unordered source. None until a record needs them.
+    /// The recently seen records, used to detect duplicates from a source whose changes have no
+    /// fixed order, such as ServiceNow. `None` until such a record arrives.
     overlap: Option<Overlap>,
-    /// The tables already described in the current batch.
+    /// The table descriptions that were already added to the current batch of output, by table
+    /// name.
     described: BTreeMap<String, Arc<TableDescription>>,
     held: Option<Held>,
     sending: TransactionDelivery,
@@ -92,8 +94,10 @@ impl Processor {
         Self { sending, ..self }
     }
 
-    /// Notes that the client did not receive the preceding records. `known` is the server's
-    /// transaction state at this point.
+    /// Records that the client starts reading here without having received the preceding records.
+    ///
+    /// `known` lists the transactions that are open at this point. They are marked as missing their
+    /// beginning.
     pub(crate) fn lose_track(&mut self, known: Transactions) {
         if self.reads_ahead() {
             self.transactions = known.unseen(&self.dedup);
@@ -105,8 +109,8 @@ impl Processor {
         self.transactions.learn(extent);
     }
 
-    /// Stores the recently seen records of an unordered source, which were read back from the log
-    /// to detect duplicates.
+    /// Stores the records that were recently seen in the topic. They are used to detect duplicates
+    /// from a source whose changes have no fixed order, such as ServiceNow.
     pub(crate) fn recall(&mut self, overlap: Overlap) {
         self.overlap = Some(overlap);
     }
@@ -115,8 +119,10 @@ impl Processor {
         self.context.counts || self.sending == TransactionDelivery::Whole
     }
 
-    /// Returns the position after the last processed record. Returns None if an earlier record is
-    /// still held, or if the client may have a partial transaction.
+    /// Returns a resume token for the position after `last`, the last processed record.
+    ///
+    /// Returns `None` if resuming there is unsafe: the delete of a key change is still buffered, or
+    /// a transaction is still open.
     pub(crate) fn pos_behind(&self, last: &ReadRecord) -> Option<String> {
         self.context
             .pos_behind(last, &self.dedup)
@@ -136,8 +142,10 @@ impl Processor {
             == (&other.dedup, &other.held, &other.transactions, &other.overlap)
     }
 
-    /// Starts a batch. Each batch describes its tables again, because a connection that sends it
-    /// may not have sent the previous one.
+    /// Starts a new batch of output.
+    ///
+    /// Each batch repeats the descriptions of its tables. Batches are shared, so a client may
+    /// receive this batch without having received the previous one.
     pub(crate) fn begin_batch(&mut self) -> Batch {
         self.described = BTreeMap::new();
         Batch::new(self.context.event_source.clone())
@@ -147,8 +155,11 @@ impl Processor {
         decode(record).map_err(|error| CloseReason::undecodable(&self.context.source, &error))
     }
 
-    /// Searches `records`, which were read ahead, for the end of a transaction. Stops early if a
-    /// record needs aliases, and returns them. Repeating the search is harmless.
+    /// Searches `records` for the end of the transaction that `extent` tracks.
+    ///
+    /// Filter rules also match the names that tables and columns had before a rename. If those
+    /// names are not loaded yet, the search stops and returns the table version to load. The caller
+    /// can then safely repeat the search.
     pub(crate) fn extend(
         &self,
         extent: &mut Extent,
@@ -165,10 +176,10 @@ impl Processor {
         Ok(None)
     }
 
-    /// Processes the next record of the trail.
+    /// Processes the topic's next record, and adds any output for the client to `out`.
     ///
     /// # Errors
-    /// Fails if the record is not a valid Highwater trail record.
+    /// Fails if the record is not a valid Highwater change record.
     pub(crate) fn take(
         &mut self,
         record: &ReadRecord,
@@ -207,8 +218,10 @@ impl Processor {
         }
     }
 
-    /// Emits the buffered delete of a key change on its own, because its create will not arrive.
-    /// Returns the table description that is needed first, if any.
+    /// Emits the buffered delete record of a primary key change as a plain delete, because the
+    /// matching create will not arrive.
+    ///
+    /// If the table's description must be loaded first, returns that table instead.
     ///
     /// # Errors
     /// Never fails in practice, because the buffered record was already decoded once.
@@ -219,7 +232,8 @@ impl Processor {
         }
     }
 
-    /// Emits a record from an unordered source, unless it is a duplicate.
+    /// Emits a record from a source whose changes have no fixed order, such as ServiceNow. Does not
+    /// emit a record that was seen before.
     fn show_unordered(
         &mut self,
         record: &ReadRecord,
@@ -238,7 +252,7 @@ impl Processor {
         Ok(outcome)
     }
 
-    /// Emits a record that is not part of a held key change.
+    /// Emits an ordinary record, meaning one that does not complete a buffered primary key change.
     fn show(
         &mut self,
         record: &ReadRecord,
@@ -309,8 +323,8 @@ impl Processor {
         Ok(Outcome::Sent)
     }
 
-    /// Returns how many of the transaction's records have passed the rules so far, or None if they
-    /// are not counted.
+    /// Returns how many records of this record's transaction the filter rules have let through so
+    /// far. Returns `None` if the stream does not count them.
     fn shown(&self, hw: &Hw) -> Option<u64> {
         self.context.counts.then(|| self.dedup.within(hw).map_or(0, |mark| mark.shown))
     }
@@ -327,8 +341,8 @@ impl Processor {
         self.held = Some(Held { record: record.clone(), hw: change.hw.clone(), sent });
     }
 
-    /// Returns true if the record is the delete of a key change whose create belongs in this
-    /// partition.
+    /// Returns true if the record is the delete of a primary key change whose matching create will
+    /// arrive in this partition. The new key determines that partition.
     fn awaits_create(&self, change: &ChangeEvent<'_>) -> bool {
         let StreamContext { partitions, source, .. } = &*self.context;
         let new_key = change.other_key.filter(|_| change.operation == Operation::Delete);
@@ -359,7 +373,8 @@ impl Processor {
         Ok(Outcome::Sent)
     }
 
-    /// Emits the held delete on its own, marked as one half of a key change.
+    /// Emits the buffered delete record of a primary key change without the matching create. The
+    /// record is marked as half of a key change.
     fn release(
         &mut self,
         held: Held,
@@ -376,8 +391,11 @@ impl Processor {
         Ok(None)
     }
 
-    /// Advances the duplicate-suppression state over a record and returns its position. The state
-    /// depends only on the preceding log records, whether or not they were sent (rule S1).
+    /// Adds a record to the duplicate-suppression state, and returns the record's offset and resume
+    /// token.
+    ///
+    /// The state includes the preceding records whether or not they were sent, so a record always
+    /// gets the same token (rule S1 in `docs/reference/invariants.md`).
     fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
         self.context.advance(&mut self.dedup, change);
         Sent { offset: record.offset, pos: self.context.pos(record, change, &self.dedup) }

@@ -1,4 +1,5 @@
-//! A connection's view of a stream over one partition.
+//! The settings with which one connection formats the records of a topic partition and issues
+//! resume tokens.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::resource::{BASE, Resource};
 use crate::source::lineage::Aliases;
 use crate::source::log::{TopicPartition, decode};
 
-/// The stream settings that determine records and positions.
+/// The settings that determine the content of a connection's records and of their resume tokens.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamContext {
     pub(crate) stream: String,
@@ -31,15 +32,18 @@ pub(crate) struct StreamContext {
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
     pub(crate) redaction: Redaction,
-    /// The other names of tables and columns, if the stream has masks or rules.
+    /// A cache of former table and column names. Present only if the stream has masks or filter
+    /// rules, which must match those names too.
     pub(crate) aliases: Option<Arc<TableAliases>>,
-    /// Digest of the client's grants, or None if no grant is needed.
+    /// A hash of the client's read permissions (grants), or `None` if the client needs no grant.
     grants: Option<u64>,
     /// True if masks or grants can hide values from some readers.
     is_restricted: bool,
-    /// True if the records that pass the rules are counted per transaction.
+    /// True if the server counts how many records of each transaction the stream's filter rules let
+    /// through.
     pub(crate) counts: bool,
-    /// The CloudEvents `source`, or None if records are not wrapped in CloudEvents.
+    /// The value of the CloudEvents `source` attribute, or `None` if records are not wrapped in
+    /// CloudEvents.
     pub(crate) event_source: Option<String>,
     pub(crate) contract: ContractHash,
     pub(crate) sealer: Sealer,
@@ -69,7 +73,8 @@ impl StreamContext {
         }
     }
 
-    /// Creates an unfiltered context for one partition of a topic.
+    /// Creates a context for one partition of a topic, without filter rules, column masks or read
+    /// restrictions.
     pub(crate) fn new(
         stream: &str,
         topic: &TopicDescription,
@@ -110,7 +115,8 @@ impl StreamContext {
         self.aliases.as_ref()?.of(change)
     }
 
-    /// Returns the aliases to load before masks and rules can judge this record, if any.
+    /// Returns the record's table version if its former table and column names are not loaded yet.
+    /// Masks and filter rules need those names to match renamed tables and columns.
     pub(crate) fn missing_aliases(&self, change: &ChangeEvent<'_>) -> Option<MissingAliases> {
         self.aliases.as_ref()?.missing(change)
     }
@@ -122,7 +128,8 @@ impl StreamContext {
         }
     }
 
-    /// Like [`Self::advance`], but first loads the aliases that the rules need.
+    /// Adds a record to the duplicate-suppression state with [`Self::advance`]. If filter rules
+    /// need the former names of the record's table and columns, loads those names first.
     pub(crate) async fn load_and_advance(
         &self,
         dedup: &mut DedupState,
@@ -135,13 +142,16 @@ impl StreamContext {
         Ok(())
     }
 
-    /// Returns a record's fingerprint. A restricted stream hashes only the record's id, because
-    /// anyone can open a token and a hash would let them guess hidden values.
+    /// Returns the hash that identifies a record in its resume token.
+    ///
+    /// If masks or grants hide values, only the record's ID is hashed. Anyone can decode a token,
+    /// and could guess hidden values from a hash of the content.
     pub(crate) fn fingerprint(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Fingerprint {
         Fingerprint::of((!self.is_restricted).then_some(record), &change.id)
     }
 
-    /// Advances the duplicate-suppression state over a record, and counts the record if required.
+    /// Adds a record to the duplicate-suppression state. If `self.counts` is set, also counts the
+    /// record toward its transaction, unless it is a duplicate or is filtered out.
     pub(crate) fn advance(&self, dedup: &mut DedupState, change: &ChangeEvent<'_>) {
         let counts = self.counts && !dedup.is_duplicate(&change.hw) && self.shows(change);
         dedup.advance(&change.hw);
@@ -150,20 +160,21 @@ impl StreamContext {
         }
     }
 
-    /// Like [`Self::pos`], but decodes the record first. Returns None if it cannot be decoded.
+    /// Decodes a record and returns its resume token, or `None` if the record cannot be decoded.
     pub(crate) fn pos_behind(&self, record: &ReadRecord, dedup: &DedupState) -> Option<String> {
         Some(self.pos(record, &decode(record).ok()?, dedup))
     }
 
-    /// Returns a copy of the token `pos` that also states that no record lies between its offset
-    /// and `next`. Returns `None` if the token is invalid.
+    /// Returns a copy of the resume token `pos` that also records that no offset between its record
+    /// and `next` has anything to deliver. Returns `None` if the token is invalid.
     pub(crate) fn pos_up_to(&self, pos: &str, next: i64) -> Option<String> {
         let (place, dedup) = self.sealer.open(pos).ok()?;
         let vacant = u32::try_from(next - place.offset - 1).unwrap_or(0).max(place.vacant);
         Some(self.sealer.seal(&RecordPosition { vacant, ..place }, &dedup))
     }
 
-    /// Returns true if the client still has all grants under which the position was issued.
+    /// Returns true if the client still has all the read permissions that it had when this resume
+    /// position was issued.
     pub(crate) fn has_grants_of(&self, place: &RecordPosition) -> bool {
         self.redaction
             .sight
@@ -171,7 +182,8 @@ impl StreamContext {
             .is_none_or(|sight| place.grants.is_some_and(|it| sight.has_grown_from(it)))
     }
 
-    /// Returns the `pos` token of a record. `dedup` is the state after that record.
+    /// Returns the resume token (`pos`) of a record. `dedup` is the duplicate-suppression state
+    /// after that record.
     pub(crate) fn pos(
         &self,
         record: &ReadRecord,

@@ -1,4 +1,5 @@
-//! Loads the aliases that a stream's masks and rules need, so that records are judged without I/O.
+//! Loads and caches former table and column names (aliases), so that a stream's masks and filter
+//! rules can be applied to records without I/O.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,31 +21,36 @@ use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MissingAliases {
     key: TableKey,
-    /// The name of the server whose schema topic holds the description. A tombstone has none.
+    /// The name of the source server, which determines the schema topic that describes the table.
+    /// `None` for a tombstone record.
     server: Option<String>,
     /// Whether the record contains a row. If so, its table's description must exist.
     has_row: bool,
 }
 
-/// The outcome of looking for a description.
+/// The result of looking up the former names of a table and its columns in the schema topic.
 #[derive(Clone)]
 enum Loaded {
     Found(Arc<Aliases>),
-    /// No description was found. `has_waited` is true if the lookup waited for one to appear, which
-    /// is required for a record that contains a row.
+    /// The schema topic has no description of the table version.
+    ///
+    /// `has_waited` is true if the lookup waited for the description to appear. If it did not wait,
+    /// it is repeated for the next record that contains a row.
     Undescribed {
         has_waited: bool,
     },
 }
 
-/// A cache of the aliases of each table version that one data stream connection has encountered.
+/// A cache of the former table and column names (aliases) of each table version that one connection
+/// has read.
 pub(crate) struct TableAliases {
     log: Arc<dyn Log>,
     schemas: Arc<SchemaCache>,
     source: TopicPartition,
-    /// The longest wait for the description of a row.
+    /// Maximum time to wait for the description of a row's table to appear in the schema topic.
     wait: Duration,
-    /// The schema topic that was used last, with its server name.
+    /// The most recently used schema topic, which stores table descriptions, paired with the name
+    /// of the source server that it belongs to.
     topic: Mutex<Option<(String, Arc<SchemaTopic>)>>,
     loaded: RwLock<HashMap<String, HashMap<u32, Loaded>>>,
 }
@@ -55,11 +61,12 @@ impl fmt::Debug for TableAliases {
     }
 }
 
-/// The placeholder table name under which aliases for tombstones are cached, because a tombstone
+/// The cache key that is used instead of a table name for tombstone records, because a tombstone
 /// may not name its table.
 const TOMBSTONES: &str = "";
 
-/// Returns the table version whose aliases apply to a record.
+/// Returns the table name and version under which the former names of a record's table and columns
+/// are cached. Returns `None` for a DDL record.
 fn version_of<'a>(change: &'a ChangeEvent<'_>) -> Option<(&'a str, u32)> {
     match change.operation {
         // A tombstone may be the first record of a version that renamed a key column.
@@ -84,7 +91,8 @@ impl TableAliases {
         self.loaded.read().get(table)?.get(&version).cloned()
     }
 
-    /// Returns the aliases of a record's table, if they are loaded and the table is described.
+    /// Returns the former names of a record's table and columns. Returns `None` if they are not
+    /// loaded, or if the schema topic does not describe the table.
     pub(crate) fn of(&self, change: &ChangeEvent<'_>) -> Option<Arc<Aliases>> {
         self.of_version(version_of(change)?)
     }
@@ -96,7 +104,8 @@ impl TableAliases {
         }
     }
 
-    /// Returns the table version to [load](Self::load) before this record, if any.
+    /// Returns the record's table version if its former table and column names must still be loaded
+    /// with [`Self::load`].
     pub(crate) fn missing(&self, change: &ChangeEvent<'_>) -> Option<MissingAliases> {
         let (table, version) = version_of(change)?;
         let has_row = change.table_key().is_some();
@@ -112,7 +121,8 @@ impl TableAliases {
         })
     }
 
-    /// Reads the aliases of a table version from the schema topic.
+    /// Reads the former table and column names of a table version from the schema topic, and caches
+    /// them.
     ///
     /// # Errors
     /// Fails if the log is unavailable.
@@ -159,7 +169,8 @@ impl TableAliases {
         Ok(topic)
     }
 
-    /// Reads the new descriptions of a schema topic, if it exists.
+    /// Reads the table descriptions that were added to a schema topic since the last read. Does
+    /// nothing if the topic does not exist.
     async fn read_on(&self, topic: &SchemaTopic) -> Result<(), KafkaError> {
         if self.log.topic(topic.topic()).await?.is_some() {
             topic.read_on().await?;

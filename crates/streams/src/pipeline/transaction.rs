@@ -1,8 +1,10 @@
-//! Tracks a record's position among the records of its transaction that a client receives.
+//! Determines whether a record is the first, a middle or the last record that a client receives
+//! from its transaction.
 //!
-//! Rules may exclude the last record of a transaction, and a client may ask to receive a
-//! transaction only once it is complete. Both cases are handled by reading ahead to its end. The
-//! transaction is then sent from the log, so its size does not matter.
+//! The server must know where a transaction ends in two cases: filter rules may exclude its last
+//! record, and a client may ask for complete transactions only. In both cases the server reads
+//! ahead to the end. It then sends the transaction from the log, so the transaction does not have
+//! to fit in memory.
 
 use std::collections::{HashMap, HashSet};
 
@@ -15,8 +17,11 @@ use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 
 impl TransactionInfo {
-    /// Derives the transaction info from the record's header alone (rule P6). A record without an
-    /// ordering lane, such as a snapshot row, belongs to no transaction.
+    /// Determines from a record's `hw` header whether the record begins, continues or ends its
+    /// transaction.
+    ///
+    /// Some records, such as snapshot rows, belong to no transaction. The header works alike for
+    /// all databases (rule P6 in `docs/reference/invariants.md`).
     pub(crate) fn of(hw: &Hw) -> Self {
         let indicator = hw.lane.as_ref().map(|_| indicator(hw.index == 0, is_last(hw)));
         Self { indicator, ..Self::default() }
@@ -41,12 +46,14 @@ const fn indicator(is_first: bool, is_last: bool) -> &'static str {
     }
 }
 
-/// The result of reading ahead in one transaction.
+/// The progress of a search for the end of one transaction, which reads ahead of the records sent
+/// to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Extent {
     /// The header of the transaction's last record read so far.
     reached: Hw,
-    /// The index of the transaction's last record that passes the rules.
+    /// The index within the transaction of the last record that the stream's filter rules let
+    /// through.
     last_shown: u64,
     end: End,
 }
@@ -55,14 +62,14 @@ pub(crate) struct Extent {
 enum End {
     Ahead,
     Found,
-    /// A new generation (delivery history) began in the middle of the transaction, so its end will
-    /// not arrive.
+    /// The transaction's end will never arrive, because the source connector restarted from a
+    /// different position in the middle of the transaction.
     Cut,
 }
 
 impl Extent {
-    /// Starts tracking a transaction's read-ahead at a record that passes the stream's filter
-    /// rules.
+    /// Starts a search for the end of a transaction. `hw` is the header of a record of that
+    /// transaction that the stream's filter rules let through.
     pub(crate) fn from(hw: &Hw) -> Self {
         let end = if is_last(hw) { End::Found } else { End::Ahead };
         Self { reached: hw.clone(), last_shown: hw.index, end }
@@ -77,8 +84,8 @@ impl Extent {
         self.reached.index
     }
 
-    /// Advances the read-ahead over the next trail record. Duplicates and records of other lanes
-    /// (independently ordered sequences) may be interleaved with the transaction.
+    /// Examines the next record in the search for a transaction's end. The record may be a
+    /// duplicate or belong to another transaction, because such records can be interleaved.
     pub(crate) fn take(&mut self, hw: &Hw, is_shown: impl FnOnce() -> bool) {
         if hw.generation != self.reached.generation {
             self.end = End::Cut;
@@ -104,7 +111,8 @@ pub(crate) struct Transactions {
     extents: HashMap<String, Extent>,
     headless: HashSet<String>,
     open: HashSet<String>,
-    /// The ordering lanes in which the last record sent to the client was a gap record.
+    /// The lanes in which the last record sent to the client was a `GAP` record. A lane is an
+    /// independently ordered sequence of the source's changes.
     after_gap: HashSet<String>,
 }
 
@@ -115,16 +123,18 @@ impl Transactions {
         Self { headless: dedup.lanes.keys().cloned().collect(), ..self }
     }
 
-    /// Drops the transactions whose generation (delivery history) differs from this record's.
-    /// Returns true if one of them was sent without its end.
+    /// Forgets the transactions from before the source connector restarted at a different position,
+    /// as `hw.generation` shows.
+    ///
+    /// Returns true if one of those transactions never reached its end.
     pub(super) fn are_cut_by(&mut self, hw: &Hw) -> bool {
         let earlier =
             self.extents.extract_if(|_, extent| extent.reached.generation != hw.generation);
         earlier.filter(|(_, extent)| extent.end != End::Found).count() > 0
     }
 
-    /// Updates the open transactions for a new record, whether or not it is sent. `dedup` is the
-    /// state before that record.
+    /// Updates the set of open transactions for a newly read record, whether or not the record is
+    /// sent. `dedup` is the duplicate-suppression state before that record.
     pub(super) fn enter(&mut self, hw: &Hw, dedup: &DedupState) {
         if dedup.generation != Some(hw.generation) {
             self.open.clear();
@@ -149,8 +159,8 @@ impl Transactions {
         };
     }
 
-    /// Returns true if the last record sent to the client in this record's ordering lane was a gap
-    /// record.
+    /// Returns true if the last record sent to the client from `hw.lane` was a `GAP` record. A lane
+    /// is an independently ordered sequence of the source's changes.
     pub(super) fn ends_in_gap(&self, hw: &Hw) -> bool {
         hw.lane.as_ref().is_some_and(|lane| self.after_gap.contains(lane))
     }
@@ -160,9 +170,11 @@ impl Transactions {
         self.open.is_empty()
     }
 
-    /// Detects the end of a transaction that was sent to the client as unfinished. Returns the
-    /// header of the transaction's last record if the new record ends the transaction but cannot
-    /// carry the end indicator itself.
+    /// Checks whether a newly read record ends a transaction that was reported to the client as
+    /// unfinished. If so, returns the header of the transaction's last record.
+    ///
+    /// Returns `None` if the new record belongs to that transaction and is itself sent to the
+    /// client, because the record can then mark the end.
     pub(super) fn late_end(&mut self, hw: &Hw, is_shown: bool) -> Option<Hw> {
         let extent = self.extents.get_mut(hw.lane.as_ref()?)?;
         if !extent.is_open() || (is_shown && extent.has(hw)) {
@@ -177,7 +189,8 @@ impl Transactions {
         (extent.has(hw) && hw.index <= extent.reached()).then_some(extent)
     }
 
-    /// Returns true if the transaction must be read ahead before this record is sent.
+    /// Returns true if the server must read ahead to find the end of this record's transaction
+    /// before it sends the record.
     pub(super) fn needs_extent(&self, hw: &Hw) -> bool {
         hw.lane.is_some() && self.extent(hw).is_none()
     }
@@ -197,16 +210,16 @@ impl Transactions {
         TransactionInfo { indicator, ordinal, is_headless, is_unfinished }
     }
 
-    /// Returns the header of the transaction's last record in the log, if this record is the last
-    /// one of the transaction to be sent.
+    /// Returns the header of the transaction's final record if the client receives nothing of the
+    /// transaction after this record. Filter rules may have excluded the final record.
     pub(crate) fn end(&self, hw: &Hw, info: TransactionInfo) -> Option<&Hw> {
         let extent = self.extent(hw).filter(|_| matches!(info.indicator, Some("E" | "W")))?;
         Some(&extent.reached)
     }
 }
 
-/// Builds the COMMIT record that follows a transaction. `shown` is the number of its records that
-/// passed the rules.
+/// Builds the `COMMIT` record that follows a transaction. `shown` is the number of the
+/// transaction's records that the filter rules let through.
 pub(crate) fn commit(last: &Hw, shown: Option<u64>, encoding: &Encoding) -> Value {
     let name = |meta| encoding.meta_fields.name_or_default(meta);
     json!({

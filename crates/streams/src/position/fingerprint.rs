@@ -1,18 +1,20 @@
-//! Record fingerprints, which verify that an offset still holds the record that a position was
-//! issued for (rule S2).
+//! Record hashes for resume tokens.
+//!
+//! When a client resumes, the hash verifies that the token's offset still contains the same record
+//! (rule S2 in `docs/reference/invariants.md`).
 
 use highwater_kafka::ReadRecord;
 use sha2::{Digest, Sha256};
 
 use crate::resource::contract::first;
 
-/// The first bytes of a hash over a record's identity, key and value.
+/// The first 8 bytes of a SHA-256 hash of a record's ID and, optionally, its key and value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Fingerprint(pub(crate) [u8; 8]);
 
 impl Fingerprint {
-    /// Hashes a record's `id` and, if given, its key and value. The offset and timestamp are
-    /// excluded, because they describe the append and not the record.
+    /// Hashes a record's `id` and, if `content` is given, its key and value. The Kafka offset and
+    /// timestamp are not hashed, because they change if the record is appended again.
     pub(crate) fn of(content: Option<&ReadRecord>, id: &str) -> Self {
         let mut hash = Sha256::new();
         let content = content.into_iter().flat_map(|record| [&record.key, &record.value]);

@@ -1,5 +1,7 @@
-//! The `pos` token, a connection's query, and the lookup of a saved position or a time. Uses
-//! `resource` and `source`.
+//! Determines where a connection starts reading: parses its query parameters, encodes and validates
+//! resume tokens (`pos`), and finds records by time.
+//!
+//! This module may import from `resource` and `source`.
 
 pub(crate) mod fingerprint;
 pub(crate) mod query;

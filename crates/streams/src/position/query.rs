@@ -12,13 +12,13 @@ use crate::resource::qos::{OnGone, QualityOfService};
 /// The starting point of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Begin {
-    /// The oldest retained record.
+    /// The connection starts at the oldest retained record.
     Earliest,
-    /// After the newest record.
+    /// The connection starts after the newest record, so it receives only new records.
     Now,
-    /// The first record that was committed at this time or later.
+    /// The connection starts at the first record that was committed at this time or later.
     Time(Timestamp),
-    /// After the record that this token identifies.
+    /// The connection starts after the record that this resume token identifies.
     Position(String),
 }
 
@@ -50,12 +50,14 @@ pub(crate) struct ConnectionRequest {
     pub(crate) transactions: TransactionDelivery,
     /// The heartbeat interval, or None for no heartbeats.
     pub(crate) heartbeat: Option<Duration>,
-    /// The consumer name. Only one of a user's connections to the stream can hold it at a time.
+    /// An optional name for the client. A new connection of the same user to the same stream with
+    /// this name closes the older connection.
     pub(crate) consumer: Option<String>,
 }
 
 impl ConnectionRequest {
-    /// Parses the decoded query pairs. `default` is the stream's quality of service.
+    /// Parses the URL-decoded query parameters of a connection request. `default` is the quality of
+    /// service to use if the request names none.
     ///
     /// # Errors
     /// Fails on an unknown, repeated or malformed parameter.
@@ -154,7 +156,8 @@ fn looks_like_time(value: &str) -> bool {
     shape == "0000-00-"
 }
 
-/// Returns true if the value has only token characters and is longer than any keyword.
+/// Returns true if a `begin` value looks like a resume token: it has only characters that tokens
+/// use, and is longer than keywords such as `earliest`.
 fn looks_like_token(value: &str) -> bool {
     (16..=LONGEST).contains(&value.len())
         && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')

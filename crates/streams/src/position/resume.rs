@@ -1,58 +1,70 @@
-//! Decides where a saved position resumes (rule S2), without I/O.
+//! Decides whether a client can resume from its saved position, and at which offset. This module
+//! does no I/O.
+//!
+//! The position must still match the log's history (rule S2 in `docs/reference/invariants.md`).
 
 use highwater_kafka::{EpochEnd, Watermarks};
 
 use super::fingerprint::Fingerprint;
 use super::token::RecordPosition;
 
-/// The known state of the log. [`decide`] requests any fact that is missing.
+/// The facts about the log that are needed to validate a client's resume position. If a fact is
+/// missing, [`decide`] asks its caller to look it up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LogState {
     pub(crate) edges: Watermarks,
     pub(crate) record: Option<RecordAtOffset>,
     pub(crate) epoch: Option<Epoch>,
-    /// True if the server has already waited for the log to catch up.
+    /// True if the server has already waited for the end of the log to reach the client's resume
+    /// position.
     pub(crate) held: bool,
 }
 
-/// The content of the log at the position's offset.
+/// The content of the log at the offset of a client's resume position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RecordAtOffset {
-    /// A record, with its fingerprint if it is a valid trail record.
+    /// The offset contains a record. The value is the record's hash, or `None` if the record cannot
+    /// be decoded.
     Record(Option<Fingerprint>),
-    /// No record, because compaction removed it.
+    /// The offset holds no record, because compaction removed the record.
     Nothing,
 }
 
-/// The log's information about the position's leader epoch.
+/// The broker's information about the leader epoch that is stored in a client's resume token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Epoch {
-    /// The OffsetForLeaderEpoch result.
+    /// The offset at which the epoch ends, as reported by Kafka's `OffsetForLeaderEpoch` request.
     pub(crate) end: EpochEnd,
     /// The current leader epoch, if the log reports it.
     pub(crate) current: Option<i32>,
 }
 
-/// The next step for a saved position.
+/// The result of validating a client's saved position: a final outcome, or a further lookup that
+/// the caller must perform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
-    /// Fetch the record at the offset.
+    /// The caller must fetch the record at the resume position's offset, then call [`decide`]
+    /// again.
     AskRecord,
-    /// Look up the end offset of the epoch.
+    /// The caller must look up the end offset of the resume position's leader epoch, then call
+    /// [`decide`] again.
     AskEpoch,
-    /// Wait for the log to reach the offset.
+    /// The caller must wait for the log to reach the resume position's offset, then call [`decide`]
+    /// again.
     Hold,
-    /// Resume at this offset.
+    /// The client can resume, starting at this offset.
     Resume(i64),
-    /// The records after the position were deleted.
+    /// Records after the client's resume position were deleted from the log.
     Gone,
     /// The log no longer contains the record that the position was issued for.
     HistoryChanged,
-    /// The log has not reached the position.
+    /// The client's resume position is beyond the end of the log, even after waiting for the log to
+    /// catch up.
     AheadOfLog,
 }
 
-/// Returns the decision, or the fact that is needed to make it.
+/// Decides whether a client can resume at the saved position `place`. If `facts` is not sufficient,
+/// the result names the lookup that the caller must perform first.
 pub(crate) fn decide(place: &RecordPosition, facts: &LogState) -> Decision {
     if place.offset >= facts.edges.last_stable {
         ahead(place, facts)
@@ -63,8 +75,8 @@ pub(crate) fn decide(place: &RecordPosition, facts: &LogState) -> Decision {
     }
 }
 
-/// Decides for a position at or beyond the end of the log. Either the log was truncated and has
-/// diverged, or it is lagging.
+/// Decides how to handle a resume position at or beyond the end of the log. Either the log was
+/// truncated, or this server's copy of the log has not caught up yet.
 fn ahead(place: &RecordPosition, facts: &LogState) -> Decision {
     let Some(Epoch { end, current }) = facts.epoch else { return Decision::AskEpoch };
     let left = current.is_some_and(|current| current > place.leader_epoch)
@@ -76,8 +88,10 @@ fn ahead(place: &RecordPosition, facts: &LogState) -> Decision {
     }
 }
 
-/// Decides for a position before the log start. It is gone unless its next record is the first
-/// retained one: a client that had read to the end before all records expired has missed nothing.
+/// Decides how to handle a resume position whose record was deleted by retention.
+///
+/// The client can resume only if no record after that position was deleted. For example, a client
+/// that had read to the end before all records expired has missed nothing.
 fn below(place: &RecordPosition, facts: &LogState) -> Decision {
     let log_start = facts.edges.log_start;
     if log_start - place.offset - 1 > place.vacant.into() {
@@ -92,8 +106,10 @@ fn below(place: &RecordPosition, facts: &LogState) -> Decision {
     }
 }
 
-/// Decides for a position within the log by comparing the record's fingerprint. If compaction
-/// removed the record, its epoch is checked instead.
+/// Decides how to handle a resume position within the log's retained range.
+///
+/// The record at that offset must match the token's fingerprint. If compaction removed the record,
+/// the token's leader epoch is checked instead.
 fn inside(place: &RecordPosition, facts: &LogState) -> Decision {
     match (facts.record, facts.epoch) {
         (None, _) => Decision::AskRecord,
@@ -112,7 +128,8 @@ fn inside(place: &RecordPosition, facts: &LogState) -> Decision {
 }
 
 impl Epoch {
-    /// Returns true if the position's epoch extends beyond the position's offset.
+    /// Returns true if the resume position's leader epoch ends after the position's offset. This
+    /// shows that the log was not truncated at or before that offset.
     fn holds(&self, place: &RecordPosition) -> bool {
         self.end.leader_epoch == place.leader_epoch && self.end.end_offset > place.offset
     }

@@ -1,7 +1,9 @@
-//! Finds the offset of a commit time in a trail (rule L6).
+//! Finds the first record of a topic that was committed in the source database at or after a given
+//! time (rule L6 in `docs/reference/invariants.md`).
 //!
-//! The log's index holds append times, but clients ask for commit times. Apart from clock skew, no
-//! record is appended before its commit, so the index gives the offset at which to start scanning.
+//! The log's time index contains append times, not commit times. Apart from clock skew, a record is
+//! never appended before it is committed. The index therefore gives a safe offset at which to start
+//! scanning.
 
 use std::time::Duration;
 
@@ -16,8 +18,8 @@ pub(crate) enum Lookup {
     /// The offset of the first record committed at or after the time, or the end of the log if
     /// there is none.
     At(i64),
-    /// No earlier record is retained, so deleted records may have been committed at or after the
-    /// time.
+    /// Retention may have deleted records that were committed at or after the requested time,
+    /// because no record from before that time remains.
     Gone,
 }
 

@@ -1,12 +1,15 @@
-//! The position token (rule S1): the sealed content of `pos`. The same record always yields the
-//! same token, on any server and at any time.
+//! The resume token (`pos`), which identifies a record's position. The same record always yields
+//! the same token, on any server and at any time.
 //!
-//! A token is a header and a sealed body, encoded as unpadded base64url. The unencrypted header
-//! holds short hashes of the stream, topic and topic id, and its own checksum. This distinguishes a
-//! token used in the wrong place from a damaged one. The body is encrypted with AES-GCM-SIV under a
-//! key derived from the topic id and stream. That cipher stays secure with the fixed nonce that
-//! determinism requires (RFC 8452). The key is not secret and the token is not a credential:
-//! sealing only keeps clients from depending on its content.
+//! A token is a header and an encrypted body, encoded as unpadded base64url. The unencrypted header
+//! contains short hashes of the stream, the topic and the topic ID, and its own checksum. The
+//! header lets the server distinguish a damaged token from one that belongs to another stream or
+//! topic.
+//!
+//! The body is encrypted with AES-GCM-SIV under a key derived from the topic ID and the stream.
+//! Tokens must be deterministic (rule S1 in `docs/reference/invariants.md`), so the nonce is fixed.
+//! This cipher stays secure with a fixed nonce (RFC 8452). The key is not secret and the token is
+//! not a credential. The encryption only keeps clients from depending on the token's content.
 
 use std::sync::Arc;
 
@@ -22,7 +25,7 @@ use super::fingerprint::Fingerprint;
 use crate::resource::contract::{ContractHash, first};
 use crate::source::log::TopicPartition;
 
-/// Version of the layout.
+/// The version of the resume token's binary format.
 const VERSION: u8 = 1;
 /// Header size in bytes: the version, three 4-byte hashes and a 3-byte checksum.
 const HEAD: usize = 16;
@@ -36,10 +39,11 @@ pub(crate) struct RecordPosition {
     pub(crate) leader_epoch: i32,
     pub(crate) contract: ContractHash,
     pub(crate) fingerprint: Fingerprint,
-    /// Digest of the grants under which the record was read, or None if no grant was needed.
+    /// A hash of the read permissions (grants) that the client had when it read the record, or
+    /// `None` if it needed no grant.
     pub(crate) grants: Option<u64>,
-    /// The number of following offsets known to hold no record, because they are transaction
-    /// markers or aborted.
+    /// The number of offsets directly after this record that hold nothing to deliver, because they
+    /// contain Kafka transaction markers or aborted records.
     pub(crate) vacant: u32,
 }
 
@@ -58,7 +62,7 @@ pub(crate) enum TokenError {
     TopicRemade,
 }
 
-/// Seals and opens the tokens of one stream over one partition.
+/// Encrypts and decrypts the resume tokens of one stream and topic partition.
 #[derive(Clone)]
 pub(crate) struct Sealer {
     head: [u8; HEAD],
@@ -91,7 +95,8 @@ impl Sealer {
         Self { head, cipher: cipher.map(|key| Arc::new(LessSafeKey::new(key))) }
     }
 
-    /// Returns the token for the record at `place`. `dedup` is the state after that record.
+    /// Returns the resume token for the record at `place`. `dedup` is the duplicate-suppression
+    /// state after that record.
     pub(crate) fn seal(&self, place: &RecordPosition, dedup: &DedupState) -> String {
         let mut token = Vec::with_capacity(160);
         token.extend_from_slice(&self.head);
@@ -137,7 +142,8 @@ fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// Returns a short hash of one value that a token is bound to.
+/// Returns a 4-byte hash of a stream name, topic or topic ID. Resume tokens store these hashes, so
+/// that the server can reject a token from another stream or topic.
 fn short(kind: &str, what: &[u8]) -> [u8; 4] {
     first(&Sha256::new().chain_update(kind).chain_update([0]).chain_update(what).finalize())
 }

@@ -1,7 +1,8 @@
-//! Named consumers: the newest connection with a given name fences the older ones.
+//! Allows only one connection per consumer name. A new connection that uses a name closes the older
+//! connection with that name.
 //!
-//! Servers that share a log publish their claims to a topic. The order in that topic determines the
-//! newest claim.
+//! If several servers share a log, each server writes a record (a claim) to a common topic when a
+//! connection takes a name. The latest claim in that topic wins.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -13,7 +14,8 @@ use uuid::Uuid;
 use crate::format::close_reason::{CloseCode, CloseReason};
 use crate::source::log::{Log, Scan, TopicPartition};
 
-/// A connection's lease on its consumer name.
+/// A connection's exclusive right to its consumer name. The right ends when a newer connection uses
+/// the same name.
 pub(crate) struct Lease(oneshot::Receiver<Infallible>);
 
 /// Waits until another connection takes over the lease's consumer name, and returns the reason to
@@ -26,26 +28,31 @@ pub(crate) async fn loss(lease: Option<Lease>) -> CloseReason {
     CloseReason::closed(CloseCode::Fenced, "consumer_fenced", what, remedy)
 }
 
-/// The leases of one server.
+/// Tracks which of this server's connections owns each consumer name.
 pub(crate) struct Leases {
-    /// The topic in which servers publish their claims to consumer names, or `None` if there are no
-    /// other servers.
+    /// The topic in which each server announces the consumer names that its connections take.
+    /// `None` if there are no other servers.
     topic: Option<TopicPartition>,
-    /// The current holder of each consumer name. Locked while a claim is written, so that this
-    /// server's claims reach the topic in order.
+    /// The connection that currently owns each consumer name.
+    ///
+    /// The lock stays held while a new owner is announced to the other servers, so that this
+    /// server's announcements are written in order.
     book: Mutex<LeaseTable>,
 }
 
 #[derive(Default)]
 struct LeaseTable {
     holders: HashMap<Vec<u8>, Holder>,
-    /// The next offset to read from the claims topic.
+    /// The next offset to read from the topic in which servers announce the consumer names that
+    /// their connections take.
     followed: i64,
 }
 
 struct Holder {
-    /// The ID of the holder's claim, until that claim is read back from the topic. Claims of other
-    /// servers that are read before then are older, and do not supersede it.
+    /// The ID of the record (claim) that announced this connection's consumer name to other
+    /// servers. `None` once this server has read the claim back from the shared topic.
+    ///
+    /// Any claim that is read before this one is older, so it does not close this connection.
     unread: Option<Uuid>,
     lease: oneshot::Sender<Infallible>,
 }
@@ -55,7 +62,7 @@ impl Leases {
         Self { topic: topic.map(TopicPartition::first), book: Mutex::default() }
     }
 
-    /// Claims a name and fences its current holder.
+    /// Takes over a consumer name. The connection that held the name before is closed.
     pub(crate) async fn claim(&self, log: &dyn Log, name: &str) -> Result<Lease, KafkaError> {
         let (mut book, claim) = (self.book.lock().await, Uuid::new_v4());
         book.holders.retain(|_, holder| !holder.lease.is_closed());
@@ -71,7 +78,8 @@ impl Leases {
         Ok(Lease(taken))
     }
 
-    /// Reads other servers' claims, and revokes the leases that they supersede.
+    /// Reads the consumer names that connections on other servers have taken. Closes this server's
+    /// older connections with those names.
     pub(crate) async fn follow(&self, log: &dyn Log) -> Result<(), KafkaError> {
         let mut book = self.book.lock().await;
         let Some(topic) = self.topic.as_ref().filter(|_| !book.holders.is_empty()) else {

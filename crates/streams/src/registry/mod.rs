@@ -1,5 +1,7 @@
-//! The existing streams and their connections, the topic that stores them, and the leases of named
-//! consumers. Uses `fanout` and the folders below it.
+//! Keeps track of the existing streams, their connections and the consumer names in use. Stream
+//! definitions are stored in a topic.
+//!
+//! This module may import from every module folder of the crate except `session` and `api`.
 
 pub(crate) mod lease;
 pub(crate) mod store;
@@ -38,7 +40,8 @@ pub(crate) enum Notice {
     Stopping,
 }
 
-/// One stream under one configuration. A changed configuration is another `Stream`.
+/// A data stream with its configuration and connections. Changing the configuration replaces this
+/// value with a new `Stream`.
 pub(crate) struct Stream {
     pub(crate) name: String,
     pub(crate) resource: Resource,
@@ -71,13 +74,14 @@ pub(crate) struct Progress {
     pub(crate) suppressed: u64,
     /// The time and offset at which the connection fell behind, or None if it has caught up.
     behind: Option<(Instant, i64)>,
-    /// The catch-up rate in offsets per second, from the last time that the connection was behind
-    /// long enough to measure it.
+    /// The rate, in offsets per second, at which the connection read the last time that it was
+    /// behind. `None` if it has never been behind long enough to measure.
     pub(crate) drain_rate: Option<f64>,
 }
 
 impl Progress {
-    /// Minimum measurement time in seconds. A shorter one would only measure the network buffers.
+    /// Minimum time in seconds over which a connection's catch-up rate is measured. A shorter
+    /// measurement would only show how fast the network buffers fill.
     const LONG_ENOUGH: f64 = 5.0;
 
     pub(crate) fn reach(&mut self, next: i64, is_drained: bool) {
@@ -247,11 +251,11 @@ impl Registry {
         }
     }
 
-    /// Reserves a connection slot.
+    /// Admits a new connection and counts it toward the connection limit.
     ///
     /// # Errors
-    /// Fails at the connection limit. Also fails during shutdown, because a client that reconnects
-    /// immediately would delay it.
+    /// Fails if the limit is reached. Also fails during shutdown, because a client that reconnects
+    /// immediately would delay the shutdown.
     pub(crate) fn admit(
         self: &Arc<Self>,
         stream: &Arc<Stream>,
@@ -304,7 +308,7 @@ fn too_many(stream: &str, limits: &Limits) -> ApiError {
     )
 }
 
-/// A connection slot, released on drop.
+/// A guard that counts one connection toward the server's connection limit until it is dropped.
 pub(crate) struct Admission {
     registry: Arc<Registry>,
     pub(crate) stream: Arc<Stream>,
@@ -312,8 +316,8 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Removes the connection from the stream's status. Its slot stays reserved until the socket is
-    /// closed.
+    /// Removes the connection from the stream's status. The connection counts toward the connection
+    /// limit until its socket is closed.
     pub(crate) fn leave(&self) {
         if self.stream.sessions.lock().remove(&self.status.id).is_some() {
             self.stream.gauge().decrement(1.0);

@@ -29,7 +29,7 @@ struct Stored {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Unreadable {
     pub(crate) stream: String,
-    /// The state topic.
+    /// The name of the topic that stores the stream definitions.
     pub(crate) topic: String,
     pub(crate) offset: i64,
     /// The parse error.

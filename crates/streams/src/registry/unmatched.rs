@@ -1,6 +1,7 @@
-//! Finds the masks and rules of a stream that match nothing (rule U5).
+//! Finds a stream's column masks and filter rules that match no known table or column (rule U5 in
+//! `docs/reference/invariants.md`).
 //!
-//! These are warnings, because the table or the column may appear later.
+//! They are reported as warnings and not as errors, because the table or column may appear later.
 
 use highwater_kafka::KafkaError;
 
@@ -11,7 +12,8 @@ use crate::source::schema_cache::SchemaCache;
 
 pub(crate) const CODE: &str = "pattern_unmatched";
 
-/// Returns one sentence for each mask or part of a rule that matches nothing.
+/// Returns a warning for each column mask, and each part of a filter rule, that matches no known
+/// table, column or operation.
 pub(crate) async fn warnings(
     log: &dyn Log,
     schemas: &SchemaCache,

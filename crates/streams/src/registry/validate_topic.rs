@@ -32,7 +32,8 @@ pub(crate) async fn check(log: &dyn Log, resource: &Resource) -> Result<(), ApiE
     check_records(log, &source).await
 }
 
-/// Checks that the partition exists. If the topic has several, the stream must specify one.
+/// Checks that the stream's partition exists. If the topic has several partitions, the stream must
+/// specify one.
 fn check_partition(resource: &Resource, partitions: i32) -> Result<(), ApiError> {
     let TopicPartition { topic, partition } = resource.source();
     let last = partitions - 1;

@@ -1,4 +1,5 @@
-//! A stream's contract: all settings that affect the content of its records.
+//! A hash of all stream settings that affect the content of records. These settings are called the
+//! stream's contract.
 
 use std::fmt;
 
@@ -6,21 +7,24 @@ use sha2::{Digest, Sha256};
 
 use super::encoding::Encoding;
 
-/// The hash of a stream's contract: all settings that affect the content of its records. Positions
-/// are bound to the hash, because the same offset yields a different record under other settings.
+/// A hash of all stream settings that affect the content of records.
+///
+/// Each resume token contains this hash. A token is rejected after the settings change, because the
+/// same offset would then yield a different record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ContractHash(pub(crate) [u8; 8]);
 
 impl ContractHash {
-    /// Returns the hash for a stream without filters. Quality of service and buffer sizes are
-    /// excluded, because they affect delivery and not record content.
+    /// Returns the settings hash of a stream that has no filter rules. Quality of service and
+    /// buffer sizes are not hashed, because they do not affect the content of records.
     pub(crate) fn of(encoding: &Encoding) -> Self {
         // Serializing strings and booleans cannot fail.
         let text = serde_json::to_vec(&encoding.contracted()).unwrap_or_default();
         Self(first(&Sha256::new().chain_update(b"contract 1").chain_update(text).finalize()))
     }
 
-    /// Returns the hash extended with another setting that affects records.
+    /// Returns a new hash that combines this hash with `more`, a further stream setting that
+    /// affects the content of records.
     pub(crate) fn and(self, more: &impl serde::Serialize) -> Self {
         let text = serde_json::to_vec(more).unwrap_or_default();
         Self(first(&Sha256::new().chain_update(self.0).chain_update(text).finalize()))

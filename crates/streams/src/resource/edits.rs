@@ -6,8 +6,10 @@ use serde_json::Value;
 
 use super::fields::Fields;
 
-/// The members of the AsyncAPI document that an operator may edit, for example to point clients at
-/// a proxy. Each has the JSON pointer of its parent. All other members are derived from the stream.
+/// The AsyncAPI members that an operator may edit, for example to point clients at a proxy. Each
+/// entry pairs a member name with the JSON pointer of its parent object.
+///
+/// All other members are derived from the stream.
 pub(crate) const EDITABLE: [(&str, &str); 5] = [
     ("title", "/info"),
     ("description", "/info"),

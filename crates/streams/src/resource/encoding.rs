@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::fields::Fields;
 use super::metafields::{Meta, MetaFields};
 
-/// Member names that data records may have besides the configurable ones.
+/// The JSON member names in data records that cannot be changed by configuration.
 const FIXED_NAMES: [&str; 13] = [
     "snapshot",
     "unchanged",
@@ -24,7 +24,7 @@ const FIXED_NAMES: [&str; 13] = [
     "withheld",
     "masked",
 ];
-/// The `op_type` labels that cannot be renamed.
+/// The values of a record's `op_type` field that a stream's configuration cannot rename.
 const FIXED_LABELS: [&str; 10] = [
     "SNAPSHOT_BEGIN",
     "SNAPSHOT_END",
@@ -37,13 +37,15 @@ const FIXED_LABELS: [&str; 10] = [
     "CAUGHT_UP",
     "HEARTBEAT",
 ];
-/// Maximum number of static fields that a stream may add to its records.
+/// Maximum number of static fields (fields with a configured, constant value) that a stream may add
+/// to its records.
 const MOST_STATIC_FIELDS: usize = 64;
 
 /// The JSON encoding settings, with all defaults filled in.
 ///
-/// The serialized form is hashed into the contract. A field added in a later release must be
-/// omitted while it has its default, or every stored position would be rejected after the upgrade.
+/// Clients' resume tokens depend on a hash of this struct's serialized form. A field added in a
+/// later release must therefore not be serialized while it has its default value. Otherwise every
+/// saved token would be rejected after the upgrade.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Encoding {
@@ -72,8 +74,8 @@ pub(crate) struct Encoding {
     pub(crate) max_record_size: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) truncate_or_chunk: Option<Oversize>,
-    /// Accepted for compatibility with existing GoldenGate configurations, but unused: records are
-    /// elements of a JSON array.
+    /// A record delimiter that is accepted for compatibility with GoldenGate configurations. It is
+    /// unused, because records are sent as elements of a JSON array.
     #[serde(skip_serializing_if = "Option::is_none")]
     delimiter: Option<String>,
 }
@@ -90,14 +92,14 @@ pub(crate) enum Oversize {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Model {
-    /// Columns are in the before and after images.
+    /// Columns are nested in two objects: the row before the change and the row after it.
     Op,
-    /// Columns are at the top level, next to the metadata. They come from the after image, or from
-    /// the before image for a delete.
+    /// Columns are at the top level of the record, next to the metadata fields. They have the row's
+    /// new values, or its old values for a delete.
     Row,
 }
 
-/// Labels of the operations.
+/// The configurable values of a record's `op_type` field, one for each operation, such as `INSERT`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct OperationStrings {
     pub(crate) insert: String,
@@ -143,7 +145,7 @@ impl Default for Encoding {
 }
 
 impl Encoding {
-    /// Reads the attribute: `"json"`, or `{"json": {…}}`.
+    /// Parses a stream's `encoding` attribute, which is either `"json"` or `{"json": {…}}`.
     pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
         let Some(value) = fields.get("encoding").filter(|value| *value != "json") else {
             return Self::default();
@@ -221,9 +223,10 @@ impl Encoding {
         self.meta_fields = fields.nested("metaFields", MetaFields::parse).unwrap_or_default();
     }
 
-    /// Returns the encoding settings that are hashed into resume positions (the contract). The
-    /// record size limit is excluded, so that a client stopped by an oversized record can resume
-    /// after the limit is changed.
+    /// Returns the encoding settings that are hashed into resume tokens.
+    ///
+    /// The record size limit is left out. A client that was stopped by an oversized record can
+    /// therefore still use its token after the limit is changed.
     pub(super) fn contracted(&self) -> Self {
         Self { max_record_size: None, truncate_or_chunk: None, delimiter: None, ..self.clone() }
     }
@@ -235,14 +238,17 @@ impl Encoding {
             || self.meta_fields.name(Meta::PrimaryKeys).is_some()
     }
 
-    /// Returns true if columns are nested in image objects.
+    /// Returns true if a record's columns are nested in before and after objects, instead of being
+    /// at the top level of the record.
     pub(crate) fn has_images(&self) -> bool {
         self.model == Model::Op && !self.flatten
     }
 
-    /// Returns the member name of a top-level column. A column named `pos` must not be mistaken for
-    /// the position, so a name that is taken gets the image name as a prefix. So does a column
-    /// named `after.pos`, to keep the two distinct.
+    /// Returns the JSON member name for a column that is written at the top level of a record.
+    ///
+    /// If the column's name collides with a metadata field, the image name is added as a prefix.
+    /// For example, the column `pos` becomes `after.pos`. A column that is really named `after.pos`
+    /// is prefixed too, so that the two stay distinct.
     pub(crate) fn member(&self, image: &str, column: &str) -> String {
         let is_taken = |name: &str| self.names().any(|taken| taken == name);
         let is_joined =

@@ -15,7 +15,8 @@ pub(crate) fn list(value: &Value) -> Option<&Vec<Value>> {
 /// The accepted names of an enumeration, with their values.
 pub(crate) type Choices<T> = &'static [(&'static str, T)];
 
-/// Looks a name up. The error lists the accepted names.
+/// Returns the value that `choices` pairs with the name `text`. If there is none, the error lists
+/// the accepted names.
 pub(crate) fn choose<T: Copy>(choices: Choices<T>, text: &str) -> Result<T, String> {
     let found =
         choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, value)| *value);
@@ -41,7 +42,8 @@ impl Problem {
     }
 }
 
-/// The attributes of one JSON object.
+/// A reader for the attributes of one JSON object in a stream's configuration. It collects
+/// validation errors instead of stopping at the first.
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
     path: String,
@@ -170,15 +172,16 @@ impl<'a> Fields<'a> {
             .collect()
     }
 
-    /// Checks that a discriminator attribute is either absent or equal to `text`.
+    /// Reports a validation error if the attribute `name` is present with any value other than
+    /// `text`.
     pub(super) fn constant(&mut self, name: &'static str, text: &str) {
         if self.get(name).is_some_and(|value| value != text) {
             self.wrong(name, &format!("must be {text} or omitted"));
         }
     }
 
-    /// Accepts an unimplemented attribute only with its default value, so that a setting is never
-    /// silently ignored.
+    /// Reports a validation error if an attribute that is not implemented yet has a value other
+    /// than its default. This keeps the setting from being silently ignored.
     pub(crate) fn later(&mut self, name: &'static str, default: &Value, instead: &str) {
         if self.get(name).is_some_and(|value| value != default) {
             self.not_yet(name, instead);

@@ -9,16 +9,17 @@ use super::fields::Fields;
 use super::rules::fits;
 use crate::source::lineage::{Aliases, DescribedTable};
 
-/// The closing words of the warning about a pattern that matches nothing.
+/// The closing words of the warning that a column mask or filter rule matches no table or column.
 pub(crate) const SO_FAR: &str = "that the source has delivered so far";
 
 /// Maximum number of table names listed in a warning.
 const NAMED: usize = 5;
 
-/// One entry of `masks`: patterns for the table and the column whose values become `****`.
+/// One entry of a stream's `masks` attribute. Its table and column patterns select the values that
+/// are replaced by `****`.
 ///
-/// Its JSON is part of the stream's contract hash, so renaming a field would invalidate the
-/// positions that clients have saved.
+/// Resume tokens contain a hash of this struct's JSON. Renaming a field would therefore invalidate
+/// the tokens that clients have saved.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Mask {
@@ -44,13 +45,14 @@ impl Mask {
         Self { table, column, keep_last: fields.integer("keepLast", 0..=64, 0) as usize }
     }
 
-    /// Returns true if the mask applies to the table under any of its names. A record without a
-    /// table name matches every mask.
+    /// Returns true if the mask's table pattern matches the table's name or another of its names,
+    /// such as one before a rename. A record without a table name matches every mask.
     pub(crate) fn covers_table(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
         table_names(table, aliases).any(|table| table.is_none_or(|table| fits(&self.table, table)))
     }
 
-    /// Returns true if the mask applies to the column under any of its names and its table's.
+    /// Returns true if the mask applies to a column. Alternative names of the column and of its
+    /// table, such as names before a rename, are matched too.
     pub(crate) fn covers(
         &self,
         table: Option<&str>,
@@ -65,8 +67,8 @@ impl Mask {
             })
     }
 
-    /// Returns true if the column pattern matches. The pattern may be qualified, as in grants:
-    /// `public.customers.card` or `customers.card`.
+    /// Returns true if the mask's column pattern matches `column`. The pattern may include a table
+    /// name, such as `public.customers.card` or `customers.card`.
     fn covers_column(&self, table: Option<&str>, column: &str) -> bool {
         let is_qualified = |(qualifier, name): (&str, &str)| {
             let fits_table =
@@ -103,8 +105,8 @@ impl Mask {
         ))
     }
 
-    /// Returns the masked form of a JSON value. No characters stay visible if `keep_last` would
-    /// reveal more than half of them.
+    /// Replaces a JSON value with `****` followed by its last `keep_last` characters. If that would
+    /// reveal more than half of the value, returns only `****`. Null stays null.
     pub(crate) fn apply(&self, json: &str) -> Value {
         let text = match serde_json::from_str::<Option<String>>(json) {
             Ok(None) => return Value::Null,
@@ -116,7 +118,8 @@ impl Mask {
     }
 }
 
-/// Returns the name that a record gives its table, then the table's other names.
+/// Returns the table names that a mask is matched against: `table` itself, followed by its other
+/// names, such as those before a rename.
 fn table_names<'a>(
     table: Option<&'a str>,
     aliases: Option<&'a Aliases>,

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::fields::Fields;
 
-/// One kind of metadata.
+/// A metadata field that a record can have, such as its operation type or commit time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Meta {
     OpType,
@@ -26,8 +26,8 @@ pub(crate) enum Meta {
     OpTsMicroSecs,
 }
 
-/// All metadata kinds in declaration order, each with its attribute name and its default name in
-/// records.
+/// All metadata fields in the order of the `Meta` variants. Each entry gives the field's name in
+/// the configuration, then its default name in records.
 const ALL: [(Meta, &str, &str); 16] = [
     (Meta::OpType, "opType", "op_type"),
     (Meta::QualifiedTable, "qualifiedTable", "qual_table"),
@@ -47,12 +47,16 @@ const ALL: [(Meta, &str, &str); 16] = [
     (Meta::OpTsMicroSecs, "opTsMicroSecs", "op_ts_us"),
 ];
 
-/// Recognized metadata kinds that no source provides.
+/// Names of metadata fields that the configuration parser knows, but that are not supported because
+/// no source connector provides their values.
 const LATER: [&str; 4] = ["tokens", "userTokens", "env", "sys"];
 
 impl Meta {
-    /// Returns true if the field is enabled by default. Change feed consumers need `csn`, `opSeqno`
-    /// and `transInd`, and `record_id` is their idempotency key (rule S1).
+    /// Returns true if records include this metadata field by default.
+    ///
+    /// The defaults include `csn`, `opSeqno` and `transInd`, which give a record's position in the
+    /// source and in its transaction. They also include `record_id`, which clients use as an
+    /// idempotency key (rule S1 in `docs/reference/invariants.md`).
     fn is_default(self) -> bool {
         self <= Self::RecordId
     }
@@ -95,8 +99,8 @@ impl MetaFields {
         Some(&self.names.get(meta as usize)?.as_ref()?.member)
     }
 
-    /// Returns the field's name, or its default name if it is disabled. Metadata records always
-    /// include their fields.
+    /// Returns the field's configured name, or its default name if the field is disabled. Used for
+    /// records such as heartbeats, which include even disabled fields.
     pub(crate) fn name_or_default(&self, meta: Meta) -> &str {
         let default = ALL.iter().find(|(kind, _, _)| *kind == meta).map_or("", |entry| entry.2);
         self.name(meta).unwrap_or(default)
@@ -129,7 +133,8 @@ impl MetaFields {
     }
 }
 
-/// Parses one entry. Returns the field's name, or None if it is disabled.
+/// Parses one entry of the `metaFields` attribute. Returns the field's name in records, or `None`
+/// if the entry disables the field.
 fn switch(value: &Value, default: &str) -> Result<Option<String>, &'static str> {
     let name = match value {
         Value::Bool(on) => return Ok(on.then(|| default.to_owned())),

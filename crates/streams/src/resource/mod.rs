@@ -1,4 +1,6 @@
-//! Parses and validates a stream's configuration, without I/O. Uses only a type from `source`.
+//! Parses and validates a stream's configuration, without I/O.
+//!
+//! Among the crate's module folders, this module may import only from `source`.
 
 pub(crate) mod contract;
 pub(crate) mod edits;
@@ -34,10 +36,14 @@ pub(crate) struct Resource {
     description: Option<String>,
     source: Source,
     pub(crate) quality_of_service: QualityOfService,
-    /// The message size in bytes at which a message is sent even if more records are available.
+    /// The size limit of a WebSocket message in bytes. A message that reaches this size is sent
+    /// even if more records are available.
     pub(crate) buffer_size: u64,
-    /// Seconds that a client may go without answering a ping or reading data. Pings are sent at a
-    /// third of this interval, or every [`crate::Limits::ping_every`] if that is shorter.
+    /// The number of seconds after which a client is disconnected if it neither answers a ping nor
+    /// reads data.
+    ///
+    /// Pings are sent at a third of this interval, or every [`crate::Limits::ping_every`] if that
+    /// is shorter.
     pub(crate) tcp_keep_alive_timeout: u64,
     pub(crate) cloud_events_format: bool,
     #[serde(skip_serializing_if = "Rules::is_empty")]
@@ -56,15 +62,17 @@ pub(crate) struct Resource {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(untagged)]
 enum Source {
-    /// A trail, which has one partition (rule R2).
+    /// A trail: a single-partition topic that contains all of one connector's changes in commit
+    /// order (rule R2 in `docs/reference/invariants.md`).
     Trail {
         trail: String,
-        /// Accepted for compatibility with existing GoldenGate configurations, but unused: a topic
-        /// has no directory.
+        /// The directory of a GoldenGate trail file. It is accepted for compatibility with
+        /// GoldenGate configurations, but is unused.
         #[serde(skip_serializing_if = "Option::is_none")]
         path: Option<String>,
     },
-    /// One partition of a per-table topic. Without `partition`, the topic must have only one.
+    /// One partition of a topic that contains a single table's changes. `partition` may be omitted
+    /// only if the topic has one partition.
     Topic {
         topic: String,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -122,7 +130,8 @@ impl Resource {
         }
     }
 
-    /// Returns true if the stream reads a trail, which contains all records of each transaction.
+    /// Returns true if the stream reads a trail: a topic with all of a connector's changes, and
+    /// therefore with complete transactions.
     pub(crate) const fn reads_trail(&self) -> bool {
         matches!(self.source, Source::Trail { .. })
     }
@@ -200,8 +209,8 @@ fn topic(source: &mut Fields<'_>, attribute: &'static str) -> Option<String> {
     Some(name)
 }
 
-/// Returns true for the characters of GoldenGate's trail names, and for the dot, which is common in
-/// topic names.
+/// Returns true if `c` may appear in the name of a trail topic. The allowed characters are those of
+/// GoldenGate trail names, plus the dot, which is common in topic names.
 fn allowed_in_trail(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_#$/-.".contains(c)
 }

@@ -1,4 +1,5 @@
-//! Quality of service: the handling of duplicates and of positions whose records were deleted.
+//! Quality of service settings. They control whether a client receives duplicates, and what happens
+//! if records were deleted before the client read them.
 
 use serde::Serialize;
 
@@ -10,11 +11,12 @@ use super::fields::Choices;
 #[serde(rename_all = "camelCase")]
 #[allow(clippy::enum_variant_names, reason = "the field's own names")]
 pub(crate) enum QualityOfService {
-    /// Duplicates are suppressed. A gap is reported and skipped.
+    /// Duplicates are suppressed. If unread records were deleted, the client is notified and
+    /// delivery continues.
     AtMostOnce,
-    /// Duplicates are delivered. A gap is an error.
+    /// Duplicates are delivered. If unread records were deleted, the client receives an error.
     AtLeastOnce,
-    /// Duplicates are suppressed. A gap is an error.
+    /// Duplicates are suppressed. If unread records were deleted, the client receives an error.
     ExactlyOnce,
 }
 
@@ -33,7 +35,8 @@ impl QualityOfService {
         !matches!(self, Self::AtLeastOnce)
     }
 
-    /// Returns the default `onGone` for this quality of service.
+    /// Returns the default action (`onGone`) for a client whose unread records were deleted from
+    /// the topic.
     pub(crate) const fn on_gone(self) -> OnGone {
         match self {
             Self::AtMostOnce => OnGone::Next,
@@ -45,9 +48,10 @@ impl QualityOfService {
 /// The action to take when the records after a saved position have been deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OnGone {
-    /// Fail with an error.
+    /// The client receives an error and is not allowed to continue past the deleted records.
     Fail,
-    /// Report the gap and restart at the oldest record, without the duplicate-suppression state.
+    /// Report the missing records and restart at the oldest retained record. The client may then
+    /// receive duplicates of records that it already has.
     Earliest,
     /// Report the gap and continue with the oldest retained record, still suppressing duplicates of
     /// records already sent.

@@ -1,8 +1,10 @@
 //! The `rules` attribute, which selects the records that a stream delivers.
 //!
-//! A record is delivered if no rule excludes it and, when there are include rules, at least one
-//! includes it. A record may lack the data that a filter tests, such as an update without its
-//! unchanged columns. In that case it is delivered.
+//! A record is not delivered if an exclude rule matches it. If there are include rules, at least
+//! one of them must match.
+//!
+//! A record may lack the data that a rule tests. For example, an update may omit its unchanged
+//! columns. Such a rule does not keep the record from being delivered.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,8 @@ use crate::source::lineage::{Aliases, DescribedTable};
 const OPERATION_TYPES: [&str; 7] =
     ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
 
-/// A stream's include and exclude rules. Their serialized form is hashed into the contract.
+/// A stream's include and exclude rules. Clients' resume tokens depend on a hash of the serialized
+/// rules.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub(crate) struct Rules(Vec<Rule>);
 
@@ -36,8 +39,8 @@ enum Action {
     Exclude,
 }
 
-/// The conditions of a rule. Every non-empty condition must hold, and a list holds if any of its
-/// items matches.
+/// The conditions of an include or exclude rule. A record matches if it meets every condition that
+/// is set. A condition that is a list is met if any item matches.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Filter {
@@ -49,7 +52,8 @@ struct Filter {
     column_values: BTreeMap<String, Vec<Value>>,
 }
 
-/// A three-valued match result. The conjunction of several conditions is their minimum.
+/// The result of testing a record against a filter, where missing data can make the result unknown.
+/// The variants are ordered so that `min` acts as a logical AND.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Match {
     No,
@@ -72,7 +76,8 @@ impl Rules {
         self.0.is_empty()
     }
 
-    /// Returns a warning for each part of a rule that matches nothing in these tables.
+    /// Returns a warning for each table name, column name or operation in a filter rule that
+    /// matches nothing in `tables`.
     pub(crate) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
         let mut warnings = Vec::new();
         for (number, Rule { filter, .. }) in (1..).zip(&self.0) {
@@ -104,7 +109,8 @@ impl Rules {
         warnings
     }
 
-    /// Returns true if the rules let a record through. `aliases` are those of its table.
+    /// Returns true if the filter rules let a record through. `aliases` contains the other names of
+    /// the record's table and columns, such as names before a rename.
     pub(crate) fn show(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
         if self.is_empty() {
             return true;
@@ -118,8 +124,11 @@ impl Rules {
     }
 }
 
-/// Returns the other tables that a DDL record concerns. A client that includes a table is also told
-/// when the table loses its name or a partition.
+/// Returns the additional table names against which filter rules match a DDL record, such as the
+/// partitioned parent table.
+///
+/// For include rules, the result also has the table's name before a rename, and the former parent
+/// of a detached partition. A client that includes those names then still receives the DDL record.
 fn ddl_aliases(change: &ChangeEvent<'_>, action: Action) -> Option<Aliases> {
     let change = change.schema_change().ok()??;
     let mut parents: Vec<String> = change.parents.into_iter().map(|parent| parent.table).collect();
@@ -193,8 +202,12 @@ impl Filter {
         kind.min(row)
     }
 
-    /// Returns the names that `objectNames` is compared with. A filter on values follows its table
-    /// through renames. Any other does not, or excluding a copy would exclude the table it replaces.
+    /// Returns the table names that the `objectNames` filter is compared with: the table's own name
+    /// and the names of its partitioned parents.
+    ///
+    /// Names before a rename are added only if the filter also tests column values. For example, a
+    /// rule may exclude `orders_tmp` by name alone. That rule must stop matching once the table is
+    /// renamed to `orders`.
     fn table_names<'a>(
         &self,
         table: &'a str,
@@ -260,8 +273,10 @@ impl Filter {
     }
 }
 
-/// Compares two values, treating a number or boolean as equal to its text. Rows store decimals as
-/// strings, and with `treatAllColumnsAsStrings` a client sees every value as a string.
+/// Compares two JSON values. A number or boolean equals its text form, so `5` equals `"5"`.
+///
+/// This is needed because rows store decimals as strings, and because `treatAllColumnsAsStrings`
+/// shows clients every value as a string.
 fn compare(one: &Value, other: &Value) -> Match {
     if one.is_null() || other.is_null() || (one.is_string() && other.is_string()) {
         return (one == other).into();
@@ -275,7 +290,8 @@ fn compare(one: &Value, other: &Value) -> Match {
     Match::from(is_near).min(Match::Perhaps)
 }
 
-/// Returns a value as text, without trailing zeros in its fraction.
+/// Returns a JSON value as text, without trailing zeros after a decimal point. For example, `1.50`
+/// becomes `1.5`.
 fn plain(value: &Value) -> String {
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let ends_with_fraction = text.contains('.') && !text.contains(['e', 'E']);

@@ -1,7 +1,7 @@
 //! Writes WebSocket frames to a client.
 //!
-//! The WebSocket library copies outgoing data into a per-connection buffer that never shrinks. This
-//! writer sends the bytes that connections share directly to the socket.
+//! The WebSocket library would copy outgoing data into a per-connection buffer that never shrinks.
+//! This writer avoids that copy by writing the shared record buffers directly to the socket.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,15 +25,15 @@ const AT_ONCE: usize = 64;
 /// Maximum number of pings and pongs queued for a client that is not reading.
 const MOST_CONTROLS: usize = 256;
 
-/// The write half of a connection, shared by the futures of one task. If a send is cancelled, the
-/// next one finishes its frame.
+/// The write half of a WebSocket connection, shared by the futures of one task. If a send is
+/// cancelled in the middle of a frame, the next send completes that frame first.
 pub(crate) struct FrameWriter(Mutex<Queue>);
 
 struct Queue {
     socket: Pin<Box<dyn AsyncWrite + Send>>,
     unsent: VecDeque<Bytes>,
     has_message: bool,
-    /// True if the last write found the socket full.
+    /// True if the socket's send buffer was full at the last write.
     was_full: bool,
     controls: usize,
     alive: Instant,
@@ -85,7 +85,8 @@ impl FrameWriter {
         self.0.lock().has_message
     }
 
-    /// Records a sign of life from the client.
+    /// Records that the client has just responded, which restarts the timeout for detecting a dead
+    /// connection.
     pub(super) fn lives(&self) {
         self.0.lock().alive = Instant::now();
     }
@@ -125,8 +126,11 @@ impl Queue {
         Poll::Ready(Ok(()))
     }
 
-    /// Removes written bytes from the queue. Progress on a full socket counts as a sign of life,
-    /// because a busy client may not reach a ping that is queued after the data.
+    /// Removes the first `bytes` bytes from the send queue after the socket has accepted them.
+    ///
+    /// If the socket's buffer was full before, the write proves that the client is reading, so the
+    /// client counts as alive. Pings alone cannot show this, because a busy client may take long to
+    /// reach a ping that is queued after the data.
     fn taken(&mut self, mut bytes: usize) {
         if std::mem::take(&mut self.was_full) {
             self.alive = Instant::now();

@@ -1,6 +1,9 @@
-//! Optional status records: `CAUGHT_UP` once, and periodic heartbeats with the current position.
-//! That position advances past records that the rules exclude, so retention does not overtake a
-//! client that receives nothing for a long time.
+//! Optional status records: periodic heartbeats, and one `CAUGHT_UP` record when the client has
+//! read the backlog.
+//!
+//! Heartbeats carry a resume token that advances past records that the filter rules exclude.
+//! Without it, a client that receives no records for a long time would keep an old token, and
+//! retention would delete that token's position.
 
 use std::time::Duration;
 
@@ -18,7 +21,8 @@ use crate::time;
 pub(crate) struct Heartbeats {
     interval: Duration,
     due: Instant,
-    /// The end of the trail when the connection was opened; `None` once it has caught up.
+    /// The topic's end offset when the connection was opened. Set to `None` once the connection has
+    /// reached that offset.
     to_reach: Option<i64>,
 }
 
@@ -27,9 +31,11 @@ impl Heartbeats {
         Self { interval, due: Instant::now() + interval, to_reach: Some(end) }
     }
 
-    /// Returns the watermarks to report, raised to at least the end offset seen at connect. The
-    /// watermarks from the log watcher may lag, and a client that writes and then connects must
-    /// receive that write before `CAUGHT_UP`.
+    /// Returns the partition's watermarks, with the end offset raised to at least its value when
+    /// the client connected.
+    ///
+    /// The cached watermarks in `watched` may be stale. A client that writes a row and then
+    /// connects must receive that row before the `CAUGHT_UP` record.
     pub(crate) fn edges(&self, watched: Watermarks) -> Watermarks {
         let last_stable = watched.last_stable.max(self.to_reach.unwrap_or(0));
         Watermarks {
@@ -43,7 +49,8 @@ impl Heartbeats {
         self.due
     }
 
-    /// Returns the `op_type` of the status record that is due, if any.
+    /// Returns `CAUGHT_UP` the first time that the client has read all records (`is_drained`).
+    /// Otherwise returns `HEARTBEAT` if the heartbeat interval has elapsed, or `None`.
     pub(crate) fn take(&mut self, is_drained: bool) -> Option<&'static str> {
         let arrives = is_drained && self.to_reach.take().is_some();
         if !arrives && Instant::now() < self.due {
@@ -54,7 +61,8 @@ impl Heartbeats {
     }
 }
 
-/// Builds the status record for a connection that has sent everything before `reading`.
+/// Builds a `HEARTBEAT` or `CAUGHT_UP` record. All records before the read position in `reading`
+/// must already have been sent.
 pub(crate) fn record(
     op_type: &str,
     reading: &ReadState,

@@ -1,11 +1,12 @@
-//! Joins runs into one JSON array without copying them.
+//! Joins groups of formatted records into one JSON array, the body of a WebSocket message, without
+//! copying them.
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::format::batch::Run;
 
-/// A message that is being filled.
+/// A WebSocket message to which records are being added before it is sent.
 #[derive(Debug, Default)]
 pub(crate) struct Message {
     pub(crate) parts: Vec<Bytes>,

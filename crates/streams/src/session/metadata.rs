@@ -1,4 +1,5 @@
-//! STREAM_METADATA and OBJECT_METADATA records.
+//! Builds the `STREAM_METADATA` and `OBJECT_METADATA` records, which describe a stream and its
+//! tables to a client.
 
 use highwater_connector::TableDescription;
 use serde_json::{Map, Value, json};
@@ -18,7 +19,8 @@ pub(crate) fn preamble(context: &StreamContext, begin: &Beginning) -> Vec<Value>
     schemas.into_iter().flatten().chain(metadata).collect()
 }
 
-/// Returns the records that precede the first row of a table version.
+/// Returns the schema and metadata records that describe a table version. They are sent before the
+/// first row of that version.
 pub(crate) fn table(context: &StreamContext, table: &TableDescription) -> Vec<Value> {
     let encoding = &context.encoding;
     let schema = encoding

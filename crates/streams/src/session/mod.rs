@@ -1,4 +1,6 @@
-//! One WebSocket connection, from the upgrade to the close frame. Uses every folder except `api`.
+//! Serves one WebSocket connection, from the HTTP upgrade to the close frame.
+//!
+//! This module may import from every module folder of the crate except `api`.
 
 pub(crate) mod frame_writer;
 mod heartbeat;

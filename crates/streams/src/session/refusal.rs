@@ -1,7 +1,8 @@
-//! Delivers a rejected handshake as a message, for clients that cannot read the HTTP response.
+//! Reports a rejected WebSocket handshake in a WebSocket message, for clients that cannot read the
+//! HTTP error response.
 //!
-//! The standard WebSocket API reports every failed handshake alike, so a browser could not tell a
-//! purged position from a server that is restarting.
+//! The browser WebSocket API reports all failed handshakes in the same way. A browser could
+//! therefore not distinguish an expired resume position from a server that is restarting.
 
 use std::time::Duration;
 
@@ -14,11 +15,12 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::Control;
 
 use super::websocket;
 
-/// The time that a rejected client has to read the message.
+/// The time that a rejected client has to read the error message before its connection is dropped.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_BODY_BYTES: usize = 64 << 10;
 
-/// A WebSocket request that asked for `refusal=close`.
+/// A WebSocket request with the query parameter `refusal=close`. If the request is rejected, the
+/// client receives the error as a WebSocket message instead of an HTTP response.
 #[derive(Debug)]
 pub struct CloseOnRefusal {
     accepted: Response,
@@ -26,14 +28,17 @@ pub struct CloseOnRefusal {
 }
 
 impl CloseOnRefusal {
-    /// Returns `None` if the request is not a valid WebSocket handshake.
+    /// Prepares to report a rejection of `request` over WebSocket. Returns `None` if the request is
+    /// not a valid WebSocket handshake.
     pub fn new(request: &Request) -> Option<Self> {
         let upgrade = request.extensions().get::<OnUpgrade>()?.clone();
         Some(Self { accepted: websocket::accept(request).ok()?, upgrade })
     }
 
-    /// Returns an accepted upgrade unchanged. For any other response, accepts the upgrade, sends
-    /// the response's body as an `ERROR` record and closes the connection.
+    /// Converts an HTTP error response into a WebSocket connection that sends the error as an
+    /// `ERROR` record and then closes.
+    ///
+    /// A response that already accepts the WebSocket upgrade is returned unchanged.
     pub async fn deliver(self, response: Response) -> Response {
         let status = response.status();
         if status == StatusCode::SWITCHING_PROTOCOLS {

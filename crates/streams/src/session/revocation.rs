@@ -14,8 +14,8 @@ pub(crate) fn sight(pass: &UserSession, stream: &Stream) -> Option<Sight> {
     stream.resource.require_grants.then(|| pass.sight())?
 }
 
-/// Waits until the credential becomes invalid or the grants differ from `had`, and returns the
-/// reason to close.
+/// Waits until the client's credential becomes invalid, or until its read permissions differ from
+/// those it connected with (`had`). Returns the reason to close the connection.
 pub(super) async fn lapse(
     pass: Option<&UserSession>,
     stream: &Stream,

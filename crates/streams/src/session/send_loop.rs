@@ -1,9 +1,9 @@
-//! Sends chunks to one client. It joins their runs into messages and adds the records that are
-//! specific to this client.
+//! Sends formatted records to one client. It combines the shared records into WebSocket messages
+//! and adds this client's own records, such as heartbeats.
 //!
 //! A message is sent when no more records are available, when it is full, or when its first record
-//! has waited for the linger time (rule S4). A single record is therefore sent immediately,
-//! messages grow with the load, and no record waits long.
+//! has waited for `Limits::linger` (rule S4 in `docs/reference/invariants.md`). A single record is
+//! therefore sent immediately, messages grow with the load, and no record waits long.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -25,8 +25,8 @@ use crate::format::close_reason::CloseReason;
 use crate::format::gap::Gap;
 use crate::session::Session;
 
-/// The loop that sends records to the client. It holds one message and two chunks: the next chunk
-/// is built while the current one is sent.
+/// The loop that sends records to one client. It prepares the next chunk of formatted records while
+/// the current chunk is being sent.
 pub(crate) struct SendLoop<'a> {
     session: &'a Session,
     writer: &'a FrameWriter,
@@ -82,8 +82,8 @@ impl<'a> SendLoop<'a> {
         Some(self.message.since? + self.session.service.config.limits.linger)
     }
 
-    /// Waits for the next chunk. Meanwhile it sends the pending message and heartbeats when they
-    /// are due.
+    /// Waits for the next chunk of formatted records. While waiting, sends the partly filled
+    /// message when its deadline passes, and sends heartbeats at their interval.
     async fn wait_for(&mut self, coming: Arc<PendingChunk>) -> Result<Arc<Chunk>, CloseReason> {
         let cursor = &coming.from.cursor;
         self.session.admission.status.progress.lock().reach(cursor.next(), cursor.is_drained());
@@ -103,7 +103,7 @@ impl<'a> SendLoop<'a> {
         chunk.ok_or_else(CloseReason::shutdown)
     }
 
-    /// Adds a heartbeat, if one is due.
+    /// Adds a `HEARTBEAT` or `CAUGHT_UP` record to the current message, if it is time to send one.
     async fn beat(&mut self, reading: &ReadState) -> Result<(), CloseReason> {
         let Some(heartbeats) = &mut self.heartbeats else { return Ok(()) };
         let edges = heartbeats.edges(*reading.cursor.edges().borrow());
@@ -151,9 +151,11 @@ impl<'a> SendLoop<'a> {
         Ok(())
     }
 
-    /// Adds a group of consecutive records to the current message, and flushes as needed. Only a
-    /// single oversized record can make a message exceed `bufferSize`, whose default is some
-    /// clients' message size limit.
+    /// Adds a group of records to the current WebSocket message, and sends the message when it is
+    /// full.
+    ///
+    /// A message exceeds `bufferSize` only if a single record does. This matters because some
+    /// clients reject messages larger than the default `bufferSize`.
     async fn add(&mut self, run: &Run) -> Result<(), CloseReason> {
         let most = self.session.admission.stream.resource.buffer_size;
         if self.message.bytes + run.text.len() as u64 > most {

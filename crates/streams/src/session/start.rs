@@ -1,5 +1,5 @@
-//! Resolves a connection's starting point before the upgrade. It performs the I/O for the decisions
-//! in `resume`.
+//! Determines the offset at which a connection starts, before the WebSocket upgrade. It runs the
+//! log queries that the `position::resume` module asks for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,14 +25,16 @@ use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
 
-/// Maximum number of steps in deciding where a saved position resumes. A decision needs two log
-/// queries, which are repeated after a purge and after a wait.
+/// Maximum number of steps in validating a client's resume position.
+///
+/// Validation normally needs at most two log queries. The queries are repeated if retention deletes
+/// records meanwhile, and after a wait for the log to catch up.
 const MAX_DECISION_STEPS: usize = 12;
 
 /// The starting point of a connection, as reported to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Beginning {
-    /// `earliest`, `now`, `time` or `pos`.
+    /// The kind of starting point that the client requested: `earliest`, `now`, `time` or `pos`.
     pub(crate) requested: &'static str,
     /// Offset of the first record that may be sent.
     pub(crate) offset: i64,
@@ -45,15 +47,16 @@ pub(crate) struct Start {
     pub(crate) dedup: DedupState,
     /// The record before the starting point, if there is one.
     pub(crate) last: Option<LastRead>,
-    /// A `pos` that resumes at the starting point, if there is one.
+    /// A resume token (`pos`) with which a client could reconnect at this starting point, if one
+    /// can be issued.
     pub(crate) pos: Option<String>,
     pub(crate) gap: Option<Gap>,
-    /// True if the position was issued under a grant that the client no longer has.
+    /// True if the client has lost a read permission since its resume token was issued.
     pub(crate) lacks_grant: bool,
     /// The transactions that are already open at the starting point.
     pub(crate) transactions: Transactions,
-    /// The last stable offset at connect, as queried from the log. The watched value may still lag
-    /// behind it.
+    /// The partition's last stable offset when the client connected. It is queried directly from
+    /// the log, because the cached watermarks may be stale.
     pub(crate) end: i64,
 }
 
@@ -115,7 +118,7 @@ impl<'a> StartResolver<'a> {
         }
     }
 
-    /// Returns the current watched watermarks.
+    /// Returns the partition's latest cached watermarks, without querying the log.
     fn edges(&mut self) -> Watermarks {
         *self.edges.borrow_and_update()
     }
@@ -144,8 +147,8 @@ impl<'a> StartResolver<'a> {
         }
     }
 
-    /// Starts at `edges.last_stable`. It first rebuilds the duplicate-suppression state, so that
-    /// re-appended older records are recognized.
+    /// Starts a connection at the offset `edges.last_stable`. The preceding records are scanned
+    /// first, so that later duplicates of them can be suppressed.
     async fn behind(&self, requested: &'static str, edges: Watermarks) -> Result<Start, ApiError> {
         let scanned = bounds::scan(self.log.as_ref(), self.context, edges, self.limits.look_back);
         let (dedup, transactions, last) = scanned.await.map_err(|error| self.unavailable(error))?;
@@ -190,7 +193,8 @@ impl<'a> StartResolver<'a> {
         }
     }
 
-    /// Returns the retained range, or None if it cannot be read now.
+    /// Describes the topic's oldest and newest records, or returns `None` if they cannot be read
+    /// now.
     async fn bounds(&mut self) -> Option<Bounds> {
         let edges = self.asked_edges().await.ok()?;
         let _place = self.scans.acquire().await.ok()?;
@@ -203,7 +207,8 @@ impl<'a> StartResolver<'a> {
         Ok(Start { gap, ..Start::new("pos", until) })
     }
 
-    /// Queries the log until the resume decision is final.
+    /// Decides whether a client can resume at `place`. Runs the log queries that [`resume::decide`]
+    /// asks for until it returns a final decision.
     async fn decide(&mut self, place: &RecordPosition) -> Result<Decision, ApiError> {
         let mut facts = LogState { edges: self.asked_edges().await?, ..LogState::default() };
         for _ in 0..MAX_DECISION_STEPS {
@@ -243,7 +248,8 @@ impl<'a> StartResolver<'a> {
         }))
     }
 
-    /// Queries the watermarks from the log, because the watched ones may lag slightly.
+    /// Queries the partition's watermarks directly from the log, because the cached watermarks may
+    /// be slightly stale.
     async fn asked_edges(&mut self) -> Result<Watermarks, ApiError> {
         let edges = self.edges();
         let earliest = self.listed(OffsetSpec::Earliest).await?;
@@ -267,7 +273,7 @@ impl<'a> StartResolver<'a> {
         Ok(Epoch { end, current: latest.and_then(|latest| latest.leader_epoch) })
     }
 
-    /// Waits up to `time` for the log to advance past the position.
+    /// Waits up to `time` for the end of the log to advance past the resume position `place`.
     async fn hold(&mut self, place: &RecordPosition, time: Duration) {
         let passed = self.edges.wait_for(|edges| edges.last_stable > place.offset);
         // The caller checks the watermarks afterwards, so a timeout needs no handling.

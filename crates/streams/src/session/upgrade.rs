@@ -83,8 +83,10 @@ pub(crate) async fn open(
     Ok(Session { service: service.clone(), pass, admission, context, group, start, request })
 }
 
-/// Claims the connection's consumer name, if it has one. Names are scoped by user, so nobody can
-/// fence another user's connections.
+/// Takes over the connection's consumer name, if it has one, which closes an older connection with
+/// that name.
+///
+/// Each user has separate names, so nobody can close another user's connections.
 async fn claim(session: &Session) -> Result<Option<Lease>, ApiError> {
     let Session { service, pass, context, request, .. } = session;
     let Some(consumer) = &request.consumer else { return Ok(None) };

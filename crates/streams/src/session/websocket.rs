@@ -26,10 +26,11 @@ use super::frame_writer::FrameWriter;
 use crate::api_error::{ApiError, UPGRADE_MALFORMED};
 use crate::format::close_reason::{CloseCode, CloseReason};
 
-/// Maximum size of an incoming message. Clients have no reason to send one, and a frame's memory is
-/// allocated before it arrives.
+/// Maximum size in bytes of a message from a client. The limit is low because clients need not send
+/// messages, and because memory for a frame is allocated before its data arrives.
 const LARGEST_MESSAGE: usize = 64 << 10;
-/// Size of the read buffer in bytes. Control frames are smaller.
+/// Size of the WebSocket read buffer in bytes. It is large enough for control frames, which are the
+/// only frames that clients may send.
 const READ_BUFFER: usize = 256;
 
 /// Validates an upgrade request and builds the response that accepts it.
@@ -54,8 +55,10 @@ pub(crate) struct Liveness {
     pub(crate) silence: Duration,
 }
 
-/// The read half of a connection. The library's automatic replies are discarded, because they could
-/// land in the middle of a frame from the [`FrameWriter`].
+/// The read half of a WebSocket connection.
+///
+/// The WebSocket library's automatic replies, such as pongs, are discarded. They could otherwise be
+/// written in the middle of a frame that the [`FrameWriter`] is sending.
 pub(crate) struct Inbox(WebSocketStream<Join<ReadHalf<TokioIo<Upgraded>>, Sink>>);
 
 pub(crate) async fn split(socket: Upgraded) -> (FrameWriter, Inbox) {
@@ -87,8 +90,10 @@ impl Inbox {
         }
     }
 
-    /// Reads until the client closes. Closing a TCP connection with unread data resets it, which
-    /// discards the data that the client has not yet read.
+    /// Reads from the socket until the client closes the connection.
+    ///
+    /// Closing a socket that has unread input sends a TCP reset, and the client would then lose the
+    /// messages that it has not read yet.
     pub(super) async fn drain(&mut self, writer: &FrameWriter) {
         while let Some(Ok(_)) = self.0.next().await {}
         if writer.shut_down().await.is_ok() {

@@ -1,5 +1,5 @@
-//! Reads a trail continuously. The cursor waits for new records, retries brief log outages, and
-//! distinguishes an outage from a purge or a changed history.
+//! Reads a topic partition continuously. The cursor waits for new records and retries during brief
+//! outages. It reports deleted records and a truncated or recreated topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(crate) struct LastRead {
     pub(crate) leader_epoch: i32,
 }
 
-/// One reader's position in a trail.
+/// A reader that follows one topic partition and tracks the next offset to read.
 #[derive(Clone)]
 pub(crate) struct Cursor {
     pub(crate) log: Arc<dyn Log>,
@@ -42,8 +42,8 @@ pub(crate) struct Cursor {
     /// Next offset to read.
     next: i64,
     last: Option<LastRead>,
-    /// The time at which the topic's identity was last verified, or `None` if it must be verified
-    /// again.
+    /// The time of the last check that the topic was not recreated or truncated. `None` if the
+    /// check must be repeated.
     verified: Option<Instant>,
 }
 
@@ -51,7 +51,7 @@ impl Cursor {
     /// Creates a cursor that starts at offset `next`.
     ///
     /// # Errors
-    /// Fails if the trail cannot be watched.
+    /// Fails if the partition's watermarks cannot be tracked.
     pub(crate) async fn new(
         log: Arc<dyn Log>,
         source: TopicPartition,
@@ -83,7 +83,8 @@ impl Cursor {
         (self.next, self.last) == (other.next, other.last)
     }
 
-    /// Rewinds the cursor to `next`, because the records after `last` were not used.
+    /// Moves the cursor back to offset `next`, so that fetched but unprocessed records are read
+    /// again. `last` is the last record that was processed.
     pub(crate) const fn go_back(&mut self, last: &ReadRecord, next: i64) {
         self.last = Some(LastRead { offset: last.offset, leader_epoch: last.leader_epoch });
         self.next = next;
@@ -117,7 +118,7 @@ impl Cursor {
         }
     }
 
-    /// Waits until the log reaches beyond the cursor.
+    /// Waits until the partition's last stable offset is greater than the cursor's next offset.
     async fn wait(&mut self) -> Result<(), Interruption> {
         loop {
             let edges = *self.edges.borrow_and_update();
@@ -135,9 +136,10 @@ impl Cursor {
         }
     }
 
-    /// Verifies the topic id if the last check is stale. A fetch identifies its topic only by name,
-    /// and the topic may have been recreated while the reader was idle or the log was unavailable.
-    /// If the log is unavailable now, the check is repeated later.
+    /// Checks that the topic was not recreated or truncated, unless that was checked recently.
+    ///
+    /// A fetch identifies its topic only by name, so it would not notice a recreated topic. If the
+    /// log is unavailable, the check is repeated later.
     async fn settle_doubt(&mut self) -> Result<(), Interruption> {
         if self.verified.is_some_and(|verified| verified.elapsed() < VERIFY_INTERVAL) {
             return Ok(());
@@ -157,7 +159,8 @@ impl Cursor {
         .await
     }
 
-    /// Repeats `attempt` while the log is unavailable, up to the timeout. Its argument is true on a retry.
+    /// Retries `attempt` while the log is unavailable, until the timeout expires. `attempt`
+    /// receives `false` on the first call and `true` on each retry.
     async fn retry<T, F: Future<Output = Result<T, Interruption>>>(
         &self,
         attempt: impl Fn(bool) -> F,
@@ -197,7 +200,7 @@ impl Cursor {
         }
     }
 
-    /// Returns `Purged` if the log start offset is beyond the cursor.
+    /// Returns `Interruption::Purged` if the next records to read have been deleted from the log.
     async fn check_start(&self) -> Result<(), Interruption> {
         let listed = self.log.list_offset(&self.source, OffsetSpec::Earliest).await;
         match listed.map_err(Interruption::Unavailable)? {
@@ -221,8 +224,8 @@ impl Cursor {
         }
     }
 
-    /// Checks for truncation when the leader epoch changes. The previous epoch must not end before
-    /// the last record read from it.
+    /// Checks for log truncation if the fetched records have a new leader epoch. The log was
+    /// truncated if the previous epoch no longer includes the last record that was read.
     async fn check_epoch(&self, fetched: &Fetched) -> Result<(), Interruption> {
         match (self.last, fetched.records.first()) {
             (Some(last), Some(now)) if now.leader_epoch != last.leader_epoch => {

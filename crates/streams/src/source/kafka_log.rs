@@ -14,8 +14,8 @@ use tokio::sync::watch;
 
 use super::log::{Log, TopicPartition};
 
-/// The `Log` implementation over the Kafka protocol. All sessions share one reader, and state is
-/// written through a journal.
+/// The `Log` implementation over the Kafka protocol. All connections share one reader, and stream
+/// definitions are written through a `Journal`.
 pub(crate) struct KafkaLog {
     reader: Reader,
     admin: Admin,

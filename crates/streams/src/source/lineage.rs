@@ -1,7 +1,12 @@
-//! Derives the other names of each table version and its columns from a schema topic (rule R10).
+//! Derives the other names of tables and columns, such as names before a rename, from the table
+//! descriptions in a schema topic.
 //!
-//! A version inherits names from the descriptions that precede it in the topic, so every server
-//! derives the same ones. Only masks also use later names, because masks do not affect positions.
+//! These names keep a rename from exposing a masked or excluded value (rule R10 in
+//! `docs/reference/invariants.md`).
+//!
+//! A table version inherits names from the descriptions that precede it in the topic, so every
+//! server derives the same names. Column masks also match the names from later descriptions. Filter
+//! rules do not, because their result affects resume tokens, which must be deterministic.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,17 +19,22 @@ type Names = BTreeSet<String>;
 /// stream's masks and filter rules match these names too.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Aliases {
-    /// The partitioned tables that contain the table.
+    /// The names of the partitioned tables of which this table is a partition, directly or
+    /// indirectly.
     pub(crate) parents: Vec<String>,
-    /// The names that the table and its parents have had up to this version.
+    /// The names that the table and its partitioned parent tables have had, up to this table
+    /// version.
     pub(crate) former_tables: Names,
-    /// Maps each former column name to the column's current name. Former names that a column has
-    /// now are left out.
+    /// Maps each former column name to that column's current name. A former name is omitted if a
+    /// column of the table currently uses it.
     pub(crate) renamed: BTreeMap<String, String>,
-    /// For masks: every earlier and later name of the table and its parents.
+    /// Every earlier and later name of the table and of its partitioned parents. Column masks are
+    /// matched against these names.
     pub(crate) tables: Names,
-    /// For masks: maps each column's current name to the other names under which its values may
-    /// appear.
+    /// Maps each column's name to the names that the column had or may have had in other table
+    /// versions.
+    ///
+    /// Masks match these names too, so a renamed column stays masked.
     pub(crate) columns: BTreeMap<String, Names>,
 }
 
@@ -32,8 +42,8 @@ pub(crate) struct Aliases {
 #[derive(Clone, Default)]
 struct FormerNames {
     proved: Names,
-    /// The names of columns that disappeared without a known drop, and so may have been renamed to
-    /// this column.
+    /// Names that this column may have had. If another column disappeared without a recorded `DROP
+    /// COLUMN`, it may have been renamed to this column, so its names are listed here.
     possible: Names,
 }
 
@@ -45,45 +55,50 @@ impl FormerNames {
 
 struct Version {
     description: Arc<TableDescription>,
-    /// The names that the table and its parents have had.
+    /// The current and former names of the table and of its partitioned parent tables.
     tables: Names,
-    /// The table's columns, including those that the source excludes.
+    /// The table's columns, including those that the source connector is configured not to deliver.
     columns: Vec<Column>,
-    /// One entry for each of `columns`.
+    /// The former names of each column, in the same order as `columns`.
     former: Vec<FormerNames>,
-    /// The names of the columns that disappeared without a known drop, by column id. Such a column
-    /// may reappear in a later version.
+    /// The names of columns that disappeared from the table without a recorded `DROP COLUMN`, by
+    /// column ID. Such a column may reappear in a later table version.
     departed: BTreeMap<String, Names>,
 }
 
-/// The relation of a description to an earlier one.
+/// The relation between two table versions, when the newer version inherits table and column names
+/// from the older one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relation {
     SameTable,
-    /// The earlier description is of a different table that had the same name.
+    /// The two table versions are different tables with the same name. For example, the table was
+    /// dropped and created again.
     Replaced,
-    /// The earlier description is of another member of the same partition tree.
+    /// The two table versions belong to the same partitioned table. For example, they are two of
+    /// its partitions, or a partition and the partitioned table itself.
     SameTree,
 }
 
-/// The descriptions of one schema topic, with the names that each has inherited.
+/// The table descriptions in one schema topic, each with the former names of its table and columns.
 #[derive(Default)]
 pub(crate) struct Lineage {
     versions: HashMap<TableKey, Arc<Version>>,
     newest_by_id: HashMap<String, Arc<Version>>,
     newest_by_name: HashMap<String, Arc<Version>>,
-    /// The most recently described member of each partition tree, by the id of its root.
+    /// The most recently described partition of each top-level partitioned table, keyed by the ID
+    /// of that top-level table.
     newest_by_tree: HashMap<String, Arc<Version>>,
-    /// For each table that release 0.2.0 described without ids, the first version that has ids, by
-    /// table name.
+    /// For each table name, the first description that has table and column IDs. An entry exists
+    /// only if an earlier description lacked IDs, as those from release 0.2.0 do.
     first_with_ids: HashMap<String, Arc<Version>>,
-    /// The names under which descriptions have listed each partitioned parent table, by the
-    /// parent's id.
+    /// All names that each partitioned table has had in the descriptions of its partitions, keyed
+    /// by the partitioned table's ID.
     parent_names: HashMap<String, Names>,
 }
 
 impl Lineage {
-    /// Adds the topic's next description.
+    /// Adds the next table description from the schema topic, and derives the former names of its
+    /// table and columns.
     pub(crate) fn add(&mut self, description: Arc<TableDescription>) {
         let (name, identity) = (description.table.clone(), description.identity.clone());
         for parent in &identity.parents {
@@ -134,8 +149,8 @@ impl Lineage {
         named.is_none_or(|named| named.description.identity.id == version.description.identity.id)
     }
 
-    /// Forgets a description that was deleted from the topic. Later versions keep the names that
-    /// they inherited from it.
+    /// Forgets a table description that was deleted from the schema topic. Later versions of the
+    /// table keep the former names that they copied from that description.
     pub(crate) fn remove(&mut self, key: &TableKey) {
         self.versions.remove(key);
     }
@@ -144,7 +159,7 @@ impl Lineage {
         self.versions.get(key).map(|version| version.description.clone())
     }
 
-    /// Returns every description with its aliases.
+    /// Returns every table description, each with the other names of its table and columns.
     pub(crate) fn all(&self) -> Vec<DescribedTable> {
         let described = |version: &Arc<Version>| DescribedTable {
             description: version.description.clone(),
@@ -153,12 +168,14 @@ impl Lineage {
         self.versions.values().map(described).collect()
     }
 
-    /// Returns the aliases of a table version, or `None` if it is not described.
+    /// Returns the other names of a table version and its columns, such as names before a rename.
+    /// Returns `None` if the version has no description.
     pub(crate) fn aliases(&self, key: &TableKey) -> Option<Aliases> {
         self.versions.get(key).map(|version| self.aliases_of(version))
     }
 
-    /// Returns the aliases of all tables together, for a record that names no table version.
+    /// Returns the other names of all tables and their key columns, merged into one value. Used to
+    /// mask the key of a tombstone, which may not name its table.
     pub(crate) fn merged_aliases(&self) -> Aliases {
         let mut merged = Aliases::default();
         for DescribedTable { description, aliases } in self.all() {
@@ -214,7 +231,8 @@ impl Lineage {
         aliases
     }
 
-    /// Returns all known names of the partitioned tables that contain a table.
+    /// Returns the current and former names of the partitioned tables of which `table` is a
+    /// partition.
     fn parent_aliases<'a>(&'a self, table: &'a TableDescription) -> impl Iterator<Item = String> {
         table.identity.parents.iter().flat_map(|parent| {
             let listed = parent.id.as_ref().and_then(|id| self.parent_names.get(id));
@@ -225,7 +243,8 @@ impl Lineage {
     }
 }
 
-/// One version of a table, with its aliases.
+/// The description of one table version, with the other names of the table and its columns, such as
+/// names before a rename.
 pub(crate) struct DescribedTable {
     pub(crate) description: Arc<TableDescription>,
     pub(crate) aliases: Aliases,
@@ -254,8 +273,10 @@ impl Version {
         self.columns.iter().zip(&self.former)
     }
 
-    /// Inherits former names from an earlier version: those of the table and, for each column,
-    /// those of the earlier columns to which it corresponds or may correspond.
+    /// Copies former table and column names from the `earlier` table version into this one.
+    ///
+    /// If a column was renamed, or may have been, it receives all the names that it had in
+    /// `earlier`.
     fn inherit(&mut self, earlier: &Self, relation: Relation) {
         if relation != Relation::SameTree {
             self.tables.extend(earlier.tables.iter().cloned());
@@ -297,7 +318,8 @@ impl Version {
     }
 }
 
-/// Returns the index in `old` of the column that has this index in `new`.
+/// Returns the index in table version `old` of the column that is at `index` in the later version
+/// `new`. Returns `None` if `old` has no such column.
 fn origin(old: &Version, new: &Version, index: usize, relation: Relation) -> Option<usize> {
     let column = new.columns.get(index)?;
     let by_id = old.columns.iter().position(|other| other.id.is_some() && other.id == column.id);

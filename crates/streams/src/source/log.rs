@@ -24,7 +24,8 @@ pub(crate) struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Returns partition 0 of a topic, the only partition of a trail (rule R2) or a state topic.
+    /// Returns partition 0 of a topic. Use it for topics that always have one partition, such as a
+    /// connector's change history (trail) or the topic of stream definitions.
     pub(crate) fn first(topic: &str) -> Self {
         Self { topic: topic.to_owned(), partition: 0 }
     }
@@ -45,7 +46,10 @@ pub(crate) trait Log: Send + Sync {
     /// Describes a topic. Returns `None` if it does not exist.
     async fn topic(&self, name: &str) -> Result<Option<TopicDescription>, KafkaError>;
 
-    /// Creates a topic whose writes are durable (rule L1). Returns `false` if it already exists.
+    /// Creates a topic whose records are flushed to disk before they become visible. Returns
+    /// `false` if the topic already exists.
+    ///
+    /// See rule L1 in `docs/reference/invariants.md`.
     async fn create_topic(&self, topic: &NewTopic) -> Result<bool, KafkaError>;
 
     /// Fetches committed records starting at `offset`, without waiting for new ones.
@@ -56,7 +60,8 @@ pub(crate) trait Log: Send + Sync {
         max_bytes: u32,
     ) -> Result<Fetched, KafkaError>;
 
-    /// Returns records from `offset` on that [`Self::watch`] has just received.
+    /// Returns the records from `offset` on if they are already in memory, which saves a fetch.
+    /// [`Self::watch`] fetches new records in the background to track the watermarks.
     fn polled(&self, _at: &TopicPartition, _offset: i64) -> Option<Fetched> {
         None
     }
@@ -64,7 +69,8 @@ pub(crate) trait Log: Send + Sync {
     /// Returns a receiver that tracks a partition's watermarks.
     async fn watch(&self, at: &TopicPartition) -> Result<watch::Receiver<Watermarks>, KafkaError>;
 
-    /// Looks up an offset.
+    /// Returns the partition offset that `spec` selects, such as the earliest offset or the first
+    /// offset at a timestamp.
     async fn list_offset(
         &self,
         at: &TopicPartition,
@@ -100,11 +106,11 @@ pub(crate) trait Log: Send + Sync {
         at: &TopicPartition,
     ) -> Result<Option<OpenTransaction>, KafkaError>;
 
-    /// Appends a record to a state topic, and returns once it is durable. A `None` value deletes
-    /// the key.
+    /// Appends a keyed record to `topic`, and returns once the record is durable. A `None` value
+    /// deletes the key.
     async fn put(&self, topic: &str, key: &str, value: Option<Vec<u8>>) -> Result<(), KafkaError>;
 
-    /// Closes the writer. Called before the log shuts down.
+    /// Closes the writer that [`Self::put`] uses. Called before the log shuts down.
     async fn close(&self) {}
 }
 
@@ -114,7 +120,8 @@ pub(crate) fn decode(record: &ReadRecord) -> Result<ChangeEvent<'_>, DecodeError
     ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers)
 }
 
-/// Returns the first committed record at or after an offset that retention has not deleted.
+/// Returns the first committed record at or after the given offset. Records that retention has
+/// deleted are skipped.
 pub(crate) async fn first_record(
     log: &dyn Log,
     source: &TopicPartition,
@@ -136,7 +143,8 @@ pub(crate) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Scans every record of the range, and fails if retention deletes one first.
+    /// Creates a scan of an offset range. The scan fails if retention deletes a record before it is
+    /// read.
     pub(crate) fn new(log: &'a dyn Log, source: &'a TopicPartition, offsets: Range<i64>) -> Self {
         let read = Vec::new().into_iter();
         Self {
@@ -150,7 +158,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Scans the records of the range that remain, although retention may run at the same time.
+    /// Creates a scan of an offset range that skips any records that retention deletes during the
+    /// scan, instead of failing.
     pub(crate) fn retained(
         log: &'a dyn Log,
         source: &'a TopicPartition,
@@ -159,7 +168,7 @@ impl<'a> Scan<'a> {
         Self { skips_deleted: true, ..Self::new(log, source, offsets) }
     }
 
-    /// Returns true if deleted records were skipped since the last call.
+    /// Returns true if the scan has skipped records that retention deleted, and resets that flag.
     pub(crate) fn take_skipped(&mut self) -> bool {
         std::mem::take(&mut self.has_skipped)
     }
@@ -192,7 +201,8 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Returns the server name that a partition's records carry, which names their schema topic.
+/// Returns the name of the source server that wrote a partition's records, or the topic's name if
+/// no record names one. Table descriptions are in the topic `<server>.schema`.
 pub(crate) async fn server_of(
     log: &dyn Log,
     source: &TopicPartition,

@@ -1,5 +1,7 @@
-//! Reads topics: the log interface, the cursor of a connection and the schema cache. Uses no other
-//! folder.
+//! Reads topics. Contains the `Log` trait, each connection's cursor and the cache of table
+//! descriptions.
+//!
+//! This module must not import from the crate's other module folders.
 
 pub(crate) mod cursor;
 pub(crate) mod kafka_log;

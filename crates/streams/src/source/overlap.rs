@@ -1,5 +1,8 @@
-//! Rebuilds the duplicate filter of an unordered source (rule P5). Its identities do not fit into a
-//! `pos`, so a connection reads them back from the topic.
+//! Rebuilds the set of recently seen records from a topic. The set detects duplicates from a source
+//! whose changes have no fixed order, such as ServiceNow.
+//!
+//! The set is too large for a resume token, so each connection must rebuild it (rule P5 in
+//! `docs/reference/invariants.md`).
 
 use highwater_cdc::decode::{Overlap, hw_header};
 use highwater_kafka::KafkaError;
@@ -9,11 +12,16 @@ use super::log::{Log, Scan, TopicPartition};
 /// The number of offsets read at a time.
 const STRIDE: i64 = 2_000;
 
-/// Collects the records before `offset` that were committed at `from` or later.
+/// Scans the topic backwards from `offset` and collects the records that were committed at time
+/// `from` or later.
 ///
-/// An older record does not end the search: it may repeat a page whose first delivery, further back,
-/// included newer records. The search therefore passes `look_back` older records, and then all that
-/// were sent from the same stored offset.
+/// The scan does not end at the first record that is older than `from`. That record may be a
+/// redelivery, with newer records before it in the topic. The scan therefore continues past
+/// `look_back` older records.
+///
+/// After that, the scan ends at an older record whose `repeats_from_us` differs from that of the
+/// following record. Records with equal values were sent while the source had the same stored
+/// offset.
 pub(crate) async fn read_back(
     log: &dyn Log,
     source: &TopicPartition,

@@ -1,5 +1,8 @@
-//! A cache of table descriptions (rule R4), read from a connector's schema topic. That topic is
-//! named after the connector's server, for both trails and per-table topics.
+//! A cache of the table descriptions that a source connector writes to its schema topic,
+//! `<server>.schema`.
+//!
+//! `<server>` is the source server name in the connector's records. A description is stored before
+//! the first row that uses it (rule R4 in `docs/reference/invariants.md`).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -16,11 +19,11 @@ use uuid::Uuid;
 use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
-/// The polling interval for a description that is not yet available.
+/// The interval at which the schema topic is polled while a required table description is missing.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// The schema topics in use by sessions, by name and topic id, so that a recreated topic shares
-/// nothing with its predecessor. Unused entries are dropped.
+/// A cache of the schema topics that connections are using. The key includes the topic ID, so a
+/// recreated topic gets a new entry. Unused entries are dropped.
 pub(crate) struct SchemaCache {
     log: Arc<dyn Log>,
     used: SyncMutex<HashMap<(String, Uuid), Weak<SchemaTopic>>>,
@@ -31,7 +34,8 @@ impl SchemaCache {
         Self { log, used: SyncMutex::default() }
     }
 
-    /// Returns the table descriptions of a server.
+    /// Returns the shared reader of the topic `<server>.schema`, which stores the table
+    /// descriptions of the source server `server`.
     ///
     /// # Errors
     /// Fails if the schema topic cannot be looked up.
@@ -49,7 +53,7 @@ impl SchemaCache {
     }
 }
 
-/// All descriptions in one schema topic, shared by sessions.
+/// The table descriptions that have been read from one schema topic. Connections share this value.
 pub(crate) struct SchemaTopic {
     log: Arc<dyn Log>,
     source: TopicPartition,
@@ -68,7 +72,8 @@ impl SchemaTopic {
         &self.source.topic
     }
 
-    /// Returns a description, waiting up to `wait` for it to appear. Returns `None` on timeout.
+    /// Returns the description of a table version, waiting up to `wait` for it to appear in the
+    /// schema topic. Returns `None` on timeout.
     pub(crate) async fn get(
         &self,
         key: &TableKey,
@@ -95,12 +100,14 @@ impl SchemaTopic {
         Ok(self.known.read().all())
     }
 
-    /// Returns the aliases of a table version among the descriptions read so far.
+    /// Returns the other names of a table version and its columns, such as names before a rename.
+    /// Uses only the descriptions that have already been read.
     pub(crate) fn aliases(&self, key: &TableKey) -> Option<Aliases> {
         self.known.read().aliases(key)
     }
 
-    /// Returns the aliases of all tables read so far, for a record that names no table version.
+    /// Returns the other names of all known tables and their key columns, merged into one value.
+    /// Used to mask the key of a tombstone, which may not name its table.
     pub(crate) fn merged_aliases(&self) -> Aliases {
         self.known.read().merged_aliases()
     }

@@ -70,7 +70,8 @@ impl Transform for HeaderFrom {
     }
 }
 
-/// The header values and, if fields were moved, the remaining key or value.
+/// The values extracted for the headers, and the key or value without those fields. The second
+/// element is `None` if the fields are copied instead of moved.
 type Taken = (Vec<SchemaAndValue>, Option<SchemaAndValue>);
 
 impl HeaderFrom {

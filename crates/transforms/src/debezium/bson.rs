@@ -24,7 +24,7 @@ enum Bson {
     Document(Vec<(String, Self)>),
 }
 
-/// The options with which documents become structs.
+/// The options for converting MongoDB documents to Kafka Connect structs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Encoding {
     /// Whether an array becomes a struct with the fields `_0`, `_1` and so on.
@@ -118,8 +118,8 @@ fn wrapped(members: &Document) -> Option<Bson> {
     })
 }
 
-/// Returns the optional schema that fits all `values`, such as the items of an array. Documents
-/// contribute the union of their fields.
+/// Infers one optional schema that fits all `values`, such as the items of an array. For documents,
+/// the schema has every field that any of them has.
 fn schema_of(values: &[&Bson], name: &str) -> Result<Schema, DataError> {
     let (mut scalars, mut items) = (Vec::new(), None::<Vec<&Bson>>);
     let mut fields = None::<indexmap::IndexMap<&str, Vec<&Bson>>>;

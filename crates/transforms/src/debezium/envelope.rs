@@ -36,13 +36,14 @@ pub(super) fn stored<'a>(
     find(row, name).ok_or_else(|| DataError::unfit(format!("field {name:?} does not exist")))
 }
 
-/// Like [`stored`], but reads null as the schema's default.
+/// Returns the schema and value of a field that must exist. A null value is replaced with the
+/// schema's default.
 pub(super) fn field<'a>(row: &'a Struct, name: &str) -> Result<(&'a Schema, &'a Value), DataError> {
     let (schema, value) = stored(row, name)?;
     Ok((schema, if value.is_null() { schema.default_value() } else { value }))
 }
 
-/// Returns a field for use as a key, value or header.
+/// Returns a copy of a field's schema and value, for use as a record key, value or header.
 pub(super) fn copy(row: &Struct, name: &str) -> Result<SchemaAndValue, DataError> {
     field(row, name).map(|(schema, value)| SchemaAndValue::of(schema.clone(), value.clone()))
 }

@@ -31,7 +31,7 @@ const REPLACEMENT: &str = "route.topic.replacement";
 const TOMBSTONES: &str = "route.tombstone.on.empty.payload";
 const OLD_MISSING: &str = "table.fields.additional.error.on.missing";
 
-/// Options of older releases, and the options that now take the same values.
+/// Pairs of an obsolete option name and the option that replaced it.
 const RENAMED: [(&str, &str); 3] = [
     ("table.field.event.payload.id", KEY),
     ("debezium.op.invalid.behavior", ON_UPDATE),
@@ -118,7 +118,8 @@ struct Columns {
 }
 
 impl Columns {
-    /// Reads the options. For Oracle, the default names are in upper case.
+    /// Reads the outbox table's column names from the configuration. If `oracle` is true, the
+    /// default names are converted to upper case.
     fn new(config: &Config, oracle: bool) -> Self {
         let keys = keys();
         let [id, key, payload, route] = [ID, KEY, PAYLOAD, ROUTE_BY].map(|option| {
@@ -297,7 +298,8 @@ impl EventRouter {
         })
     }
 
-    /// Builds the struct of the payload and the columns that are placed in the envelope.
+    /// Builds the outgoing record's value: a struct with the outbox payload and the additional
+    /// columns whose placement is `envelope`.
     fn wrap(
         &self,
         row: &Struct,

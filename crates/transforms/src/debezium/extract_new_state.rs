@@ -54,11 +54,12 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Deletes {
     Drop,
-    /// A null value with the row's schema.
+    /// A delete becomes a record with a null value that keeps the row's schema.
     NullRow,
-    /// A null value without a schema.
+    /// A delete becomes a tombstone: a null value without a schema.
     Tombstone,
-    /// The old row. Every row then has the field `__deleted`.
+    /// A delete becomes the old row with `__deleted` set to true. All other rows get a `__deleted`
+    /// field too.
     Rewrite,
 }
 
@@ -67,7 +68,7 @@ enum Deletes {
 struct Image {
     /// The value of `__deleted`.
     deleted: Value,
-    /// Flattened schemas by envelope schema.
+    /// A cache of the output schema for each input schema.
     schemas: SchemaMemo,
 }
 
@@ -115,8 +116,8 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
     }))
 }
 
-/// Rejects obsolete options, which Debezium 3.6 ignores, if they request different output than the
-/// current options do.
+/// Rejects obsolete options, such as `drop.tombstones`, if they contradict the current options.
+/// Debezium 3.6 silently ignores them.
 pub(super) fn check_obsolete(config: &Config) -> Result<(), Problems> {
     let mode = config.text(MODE).trim_start_matches("delete-to-");
     let deletes = config.given(OLD_DELETES).unwrap_or(if mode.starts_with("rewrite") {

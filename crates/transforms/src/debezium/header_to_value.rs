@@ -61,7 +61,8 @@ pub(crate) fn make(_: RecordPart, config: &Config) -> Result<Box<dyn Transform>,
     }))
 }
 
-/// A path below the current struct, and the header to put there.
+/// A header value to insert, with the dot-separated path of its field relative to the struct being
+/// built.
 type Insertion<'a> = (&'a str, &'a SchemaAndValue);
 
 impl Transform for HeaderToValue {

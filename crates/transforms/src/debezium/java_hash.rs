@@ -3,7 +3,8 @@
 use highwater_data::Value;
 use num_bigint::Sign;
 
-/// Returns Java's `hashCode`. A struct has none that is stable: it depends on the JVM process.
+/// Computes Java's `hashCode` of a value. Returns `None` for a struct, whose hash code differs
+/// between JVM processes.
 pub(super) fn hash_code(value: &Value) -> Option<i32> {
     let step = |hash: i32, next: i32| hash.wrapping_mul(31).wrapping_add(next);
     let halves = |number: i64| (number ^ (number >> 32)) as i32;

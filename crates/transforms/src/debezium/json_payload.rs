@@ -8,7 +8,7 @@ use super::schemas::{NameAdjustment, SchemaPool, fields_of};
 /// The document has no Connect schema, for example because an array mixes types.
 struct Inexpressible;
 
-/// Expands JSON objects.
+/// Converts the JSON payload of an outbox event into a Kafka Connect struct.
 #[derive(Debug)]
 pub(super) struct JsonExpander {
     /// Whether nulls become optional bytes fields. Otherwise they are omitted.
@@ -18,7 +18,8 @@ pub(super) struct JsonExpander {
 }
 
 impl JsonExpander {
-    /// Returns a struct named `name`; `None` if the text is not an object that a schema can describe.
+    /// Parses JSON text into a struct whose schema is named `name`. Returns `None` if the text is
+    /// not a JSON object, or no schema can describe it.
     pub(super) fn expand(&self, name: &str, text: &str) -> Option<SchemaAndValue> {
         if !text.starts_with('{') {
             return None;
@@ -58,7 +59,8 @@ impl JsonExpander {
         Ok(Some(Schema::new(kind).optional(true)))
     }
 
-    /// Infers the schema of an array's items. Items of another type fail later, in `value`.
+    /// Infers the schema of a JSON array's items. Mixed item types are not detected here, but later
+    /// when the values are converted.
     fn item_schema(&self, path: Option<&str>, items: &[Json]) -> Result<Schema, Inexpressible> {
         let mut present = items.iter().filter(|item| !item.is_null());
         let first = present.next().unwrap_or(&Json::Null);
@@ -110,7 +112,8 @@ fn number_of(number: &Number) -> Option<(Type, Value)> {
     )
 }
 
-/// Returns a schema with the fields of both. Bytes are the type of null, so any other type wins.
+/// Merges two inferred schemas into one that has the fields of both. A JSON null is inferred as
+/// bytes, so bytes give way to any other type.
 fn merge(left: &Schema, right: &Schema) -> Schema {
     let kind = match (left.kind(), right.kind()) {
         (Type::Bytes, _) => return right.clone(),

@@ -13,12 +13,13 @@ use crate::options::{Problems, wrong};
 pub(super) struct MetadataField {
     parent: Option<String>,
     field: String,
-    /// The name of the copy.
+    /// The name of the output field or header.
     pub(super) name: Arc<str>,
 }
 
 impl MetadataField {
-    /// Reads a list option and its `.prefix` option.
+    /// Parses the entries of the option `key`, which is `add.fields` or `add.headers`. Output names
+    /// get the prefix from the option `<key>.prefix`.
     pub(super) fn list(config: &Config, key: &str) -> Result<Vec<Self>, Problems> {
         let prefix = config.text(&format!("{key}.prefix"));
         let parse = |entry| {
@@ -47,7 +48,8 @@ impl MetadataField {
         })
     }
 
-    /// Returns whether this is the operation, the only metadata that a tombstone receives.
+    /// Returns true if this is the `op` field, which is the only metadata that is added to
+    /// tombstones.
     pub(super) fn is_operation(&self) -> bool {
         self.field == OP
     }
@@ -71,7 +73,7 @@ impl MetadataField {
     }
 }
 
-/// Returns the schema of a copy, which is optional and has no default.
+/// Returns `schema` made optional and without a default, for use in the added field or header.
 pub(super) fn copy_schema(schema: &Schema) -> Schema {
     Schema::like(schema.kind().clone(), schema).optional(true)
 }

@@ -1,4 +1,4 @@
-//! Derived schemas: their fields, their names and their reuse.
+//! Helpers for building, naming and caching the schemas that transforms derive from their input.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +33,8 @@ pub(super) fn struct_like(
     Ok(Schema::like(Type::Struct(all), like))
 }
 
-/// Creates a struct of a schema that starts with the fields of `row`. The two share their contents.
+/// Copies the values of `row` into a new struct of `schema`, which must start with the fields of
+/// `row`. Any additional fields are left unset.
 pub(super) fn widened(
     row: &Struct,
     schema: &Schema,
@@ -52,8 +53,10 @@ pub(super) fn widened(
 /// Maximum number of schemas in a [`SchemaPool`].
 const POOL_SIZE: usize = 64;
 
-/// Recent schemas that depend on a record's data, which a `SchemaMemo` cannot cache. Converters and
-/// later transforms cache by identity, so equal schemas should be the same instance.
+/// A cache of recently built schemas, so that equal schemas share one instance. Converters and
+/// later transforms cache by instance.
+///
+/// It is for schemas that depend on a record's data, which a `SchemaMemo` cannot cache.
 #[derive(Debug, Default)]
 pub(super) struct SchemaPool(Mutex<VecDeque<Schema>>);
 

@@ -20,7 +20,8 @@ const ZONE: &str = "converted.timezone";
 const INCLUDE: &str = "include.list";
 const EXCLUDE: &str = "exclude.list";
 
-/// The timestamps between those that Debezium emits for PostgreSQL's `-infinity` and `infinity`.
+/// The range of finite timestamps. It excludes the two numbers that Debezium writes for
+/// PostgreSQL's `-infinity` and `infinity`.
 const FINITE: std::ops::Range<i64> = -9_223_372_036_832_399_999..9_223_372_036_825_200_000;
 
 pub(crate) fn keys() -> Vec<ConfigKey> {
@@ -31,7 +32,8 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
     ]
 }
 
-/// Listed fields by table or topic name. An empty list selects the whole event.
+/// The fields listed in `include.list` or `exclude.list`, by table or topic name. An empty list
+/// means all fields.
 type Rules = HashMap<String, Vec<String>>;
 
 #[derive(Debug)]
@@ -121,7 +123,8 @@ impl Transform for TimezoneConverter {
     }
 }
 
-/// Returns the field that a rule's path names in one part of the envelope.
+/// Returns the field name in `path` if the path applies to `part`, which is `before`, `after` or
+/// `source`. A path without such a prefix applies to `before` and `after`.
 fn within<'a>(path: &'a str, part: &str) -> Option<&'a str> {
     match path.split_once('.') {
         Some((parent @ (BEFORE | AFTER | SOURCE), field)) => (parent == part).then_some(field),

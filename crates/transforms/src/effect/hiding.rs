@@ -1,7 +1,9 @@
-//! Keeps the fields that `MaskField` and `ReplaceField` hide from passing at another level.
+//! Prevents fields that `MaskField` masks or `ReplaceField` removes from leaking through nested
+//! structures.
 //!
-//! Both work on the top level only. In a change event, their fields are therefore also hidden in the
-//! old and the new row. Any other record that has such a field only below the top level fails.
+//! These transforms act only on top-level fields. In a change event, the fields are therefore also
+//! hidden in the `before` and `after` rows. Any other record is rejected if it has such a field
+//! only in a nested structure.
 
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ use crate::record::Record;
 use crate::record_part::{RecordPart, name, new_struct};
 use crate::transform::{Applied, Transform};
 
-/// The headers in which a key change carries the row's other key.
+/// The names of the headers that carry the new and the old key when a row's primary key changes.
 const KEY_HEADERS: [&str; 2] = ["__debezium.newkey", "__debezium.oldkey"];
 
 /// The fields that one transform hides.
@@ -27,10 +29,10 @@ pub(crate) struct Hiding {
     fields: Vec<String>,
     /// Whether the fields are masked. Otherwise they are removed.
     masks: bool,
-    /// Envelope schemas without the removed columns.
+    /// A cache of change event schemas with the excluded columns removed.
     envelopes: SchemaMemo,
-    /// The places to which earlier transforms have renamed or copied a row, and in which this
-    /// transform cannot hide fields.
+    /// The fields and headers into which earlier transforms copied or moved a whole row. This
+    /// transform cannot mask or remove columns there.
     row_copies: Vec<RowCopy>,
 }
 
@@ -64,8 +66,8 @@ impl Hiding {
         }
     }
 
-    /// Returns a field to hide whose value would still leak, in a row that an earlier transform
-    /// renamed or copied.
+    /// Returns the name of a field that should be masked or removed, but would leak because an
+    /// earlier transform copied or moved its row elsewhere in the record.
     pub(crate) fn copied(&self, record: &Record) -> Option<&str> {
         let mut rows = self.row_copies.iter().filter_map(|copy| match copy {
             RowCopy::Value(name) => member(&record.value.value, name).filter(|_| !self.lists(name)),
@@ -80,8 +82,8 @@ impl Hiding {
         field.map(String::as_str)
     }
 
-    /// Returns a field to hide whose value would still leak, because the record has it at another
-    /// level or in another spelling.
+    /// Returns the name of a field that should be masked or removed, but would leak because it is
+    /// nested or spelled differently in this record.
     pub(crate) fn missed(&self, record: &Record) -> Option<&str> {
         let value = &self.place.of(record).value;
         let is_event = is_change_event(value);
@@ -111,14 +113,17 @@ impl Hiding {
         self.fields.iter().any(|field| field == name || column_of(field) == name)
     }
 
-    /// Returns true if `field` occurs, at any depth, in a member of `value` that the transform does
-    /// not hide. Structures that a source builds, such as decimals, are not searched.
+    /// Returns true if `field` occurs at any depth in `value`, outside the fields that this
+    /// transform masks or removes.
+    ///
+    /// Structs that represent a single value, such as decimals, are not searched.
     fn contains(&self, value: &Value, field: &str) -> bool {
         any_member(value, |name, value| !self.lists(name) && is_or_has(name, value, field))
             && !is_source_structure(value)
     }
 
-    /// Applies the transform, and hides the columns of a change event too.
+    /// Applies a `MaskField` or `ReplaceField` transform. In a change event, the listed fields are
+    /// also masked or removed in the `before` and `after` rows.
     pub(crate) fn apply(&self, transform: &dyn Transform, record: Record) -> Applied {
         let record = self.hide_other_key(transform, record)?;
         let event = &self.place.of(&record).value;
@@ -147,8 +152,8 @@ impl Hiding {
         if is_done { Ok(Some(record)) } else { transform.apply(record) }
     }
 
-    /// Hides the fields in the header that carries the old or new key of a primary key change.
-    /// Removes such a header if it was not parsed.
+    /// Masks or removes the listed fields in the headers that carry the old or new key of a primary
+    /// key change. A header that was not parsed into fields is removed.
     fn hide_other_key(
         &self,
         transform: &dyn Transform,
@@ -195,7 +200,8 @@ impl Hiding {
         Ok(event)
     }
 
-    /// Lets `MaskField` mask one value.
+    /// Masks a single column value, by running the `MaskField` transform on a temporary record that
+    /// has only that field.
     fn masked(
         &self,
         transform: &dyn Transform,
@@ -237,7 +243,8 @@ impl Hiding {
     }
 }
 
-/// Returns a struct schema with the fields that `change` returns, and any other schema unchanged.
+/// Rebuilds a struct schema by calling `change` on each field. `change` returns the field's new
+/// schema, or `None` to remove it. Other schemas are returned unchanged.
 fn with_fields(schema: &Schema, change: impl Fn(&str, &Schema) -> Option<Schema>) -> Schema {
     let Some(old) = schema.fields() else { return schema.clone() };
     let mut fields = Fields::default();
@@ -259,8 +266,8 @@ fn set(parent: &mut Value, field: &str, value: Value) -> Result<(), DataError> {
     Ok(())
 }
 
-/// Returns true if the member `name` is `field`, ignoring case and flattening prefixes, or if
-/// `value` contains `field` at any depth.
+/// Returns true if `name` refers to `field`, or if `value` contains `field` at any depth. Case is
+/// ignored, and so are prefixes that `Flatten` adds, such as `after.`.
 fn is_or_has(name: &str, value: &Value, field: &str) -> bool {
     let split = name.len().checked_sub(field.len()).and_then(|at| name.split_at_checked(at));
     let is_field = split.is_some_and(|(prefix, rest)| {

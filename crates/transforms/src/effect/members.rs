@@ -32,16 +32,16 @@ pub(super) fn any_member(value: &Value, mut test: impl FnMut(&str, &Value) -> bo
     }
 }
 
-/// Returns true if the value is a Debezium change event envelope. It is recognised by its fields,
-/// because a trail (a source's single change topic) has no schemas.
+/// Returns true if the value is a Debezium change event. The check uses field names, because change
+/// events may have no schema.
 pub(super) fn is_change_event(value: &Value) -> bool {
     let has_object = |field| matches!(member(value, field), Some(Value::Map(_) | Value::Struct(_)));
     matches!(member(value, "op"), Some(Value::String(_)))
         && ["source", "after", "before"].into_iter().any(has_object)
 }
 
-/// Returns true for the decimals, geometries and schema changes that a source builds. Their
-/// members, such as `value` or `name`, are not columns.
+/// Returns true if the value is a struct that represents a decimal, a geometry or a schema change.
+/// Its fields, such as `value`, must not be mistaken for table columns.
 pub(super) fn is_source_structure(value: &Value) -> bool {
     let has = |field| member(value, field).is_some();
     let has_only = |fields: &[&str]| !any_member(value, |name, _| !fields.contains(&name));
@@ -64,8 +64,8 @@ pub(super) fn has_data(record: &Record) -> bool {
         && (!is_change_event(value) || rows(value).next().is_some())
 }
 
-/// Returns the topic names that a change event could have with one topic per table. Empty unless
-/// the event is from a trail (one topic for all tables).
+/// Returns the topic names that a change event could have if each table had its own topic. The
+/// result is empty unless the event comes from a topic that all tables share.
 pub(crate) fn table_topics(record: &Record) -> Vec<String> {
     let text = |field| match member(member(&record.value.value, "source")?, field)? {
         Value::String(text) => Some(&**text),

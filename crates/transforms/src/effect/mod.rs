@@ -1,8 +1,8 @@
-//! Makes sure that a transform has its effect, or reports that it has none (rule U5).
+//! Ensures that a transform has its intended effect, or warns that it has none (rule U5).
 //!
-//! Kafka Connect's transforms pass a record that they do not recognise. The [`Chain`](crate::Chain)
-//! adds what is missing around them: `hiding` keeps hidden fields from passing, and `observer`
-//! collects the warnings.
+//! Kafka Connect's transforms silently pass on records that they do not recognise. The
+//! [`Chain`](crate::Chain) therefore adds two checks. `hiding` prevents masked and removed fields
+//! from leaking, and `observer` collects warnings about transforms without effect.
 
 mod hiding;
 mod members;

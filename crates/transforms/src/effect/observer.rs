@@ -18,7 +18,7 @@ impl Seen {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Runs `test` only until it has held once.
+    /// Sets the flag if `test` returns true. Once the flag is set, `test` is no longer called.
     fn note(&self, test: impl FnOnce() -> bool) {
         if !self.get() && test() {
             self.0.store(true, Ordering::Release);
@@ -32,17 +32,20 @@ struct NamedField {
     name: String,
     is_hidden: bool,
     found: Seen,
-    /// Set if a change event still exposes the hidden field in its key or value, because no
-    /// transform hides it there.
+    /// Set if the field is hidden in only one of a change event's key and value, and is still
+    /// visible in the other.
     exposed: Seen,
-    /// Whether a transform hides the field in the other part of the record.
+    /// Whether a transform also hides the field in the key, if this transform acts on the value, or
+    /// the other way round.
     is_hidden_elsewhere: bool,
-    /// A change event has both an envelope field and a column of this name.
+    /// Set if the name matches both a top-level field of a change event, such as `op`, and a column
+    /// of its row.
     ambiguous: Seen,
-    /// The field with the old value of a hidden field, such as `before.card` for `after.card`.
-    /// `None` if a transform hides that field too.
+    /// The name of the flattened field that holds this hidden field's old value, such as
+    /// `before.card` for `after.card`. `None` if a transform hides that field too.
     old_name: Option<String>,
-    /// A flattened change event has a value under `old_name`.
+    /// Set if a flattened change event exposed the hidden field's old value in the field
+    /// `old_name`.
     has_old_value: Seen,
 }
 
@@ -53,18 +56,18 @@ pub(crate) struct Observer {
     has_paths: bool,
     masks: bool,
     fields: Vec<NamedField>,
-    /// The predicate has excluded a record with data.
+    /// Set once the transform's predicate has rejected a record that carries row data.
     excluded: Seen,
-    /// The predicate, if any, has let a record through.
+    /// Set once any record has reached the transform.
     matched: Seen,
-    /// The transform has received a record with data.
+    /// Set once the transform has received a record that carries row data.
     received: Seen,
     changed: Seen,
     has_events: Seen,
     /// The first reason why a record was rejected for a field that could not be hidden.
     pub(crate) leak: OnceLock<String>,
-    /// The first table whose records a filter dropped from a trail (one topic for all tables),
-    /// although the predicate names that table's topic.
+    /// The per-table topic name of the first table whose records a `Filter` dropped by mistake,
+    /// because the predicate expects that topic while all tables share one.
     pub(crate) dropped_table: OnceLock<String>,
 }
 
@@ -98,7 +101,8 @@ impl Observer {
         }
     }
 
-    /// Notes that a transform of the same chain hides these fields.
+    /// Records that a transform in the same chain masks or removes the fields `names` in the key or
+    /// value (`place`), so that no warning is raised for them.
     pub(crate) fn hidden_by_chain(&mut self, place: RecordPart, names: &[String]) {
         for field in &mut self.fields {
             if place == self.place {
@@ -115,7 +119,8 @@ impl Observer {
         self.excluded.note(|| has_data(record));
     }
 
-    /// Inspects a record before the transform runs. Returns a copy if [`Self::compare`] needs one.
+    /// Inspects a record before the transform runs. Returns a copy of the record if it must be
+    /// passed to [`Self::compare`] afterwards to detect a change.
     pub(crate) fn receive(&self, record: &Record) -> Option<Record> {
         self.matched.note(|| true);
         if self.fields.is_empty() {
@@ -160,7 +165,8 @@ impl Observer {
         self.excluded.get() && !self.matched.get()
     }
 
-    /// Returns the warnings, as clauses that follow the transform's name.
+    /// Returns warnings about the transform, each worded to follow its name, such as "has not
+    /// changed any record so far".
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.leak.get().cloned());
         if !self.received.get() {

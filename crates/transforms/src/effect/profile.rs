@@ -51,7 +51,8 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// Reads the options of a transform that has accepted them. Returns `None` for an unknown class.
+    /// Extracts the field names from a transform's already validated options. Returns `None` for an
+    /// unknown class.
     pub(crate) fn new(class: &str, options: &BTreeMap<String, String>) -> Option<Self> {
         let (kind, place) = identify(class)?;
         let text = |key: &str| options.get(key).map_or("", |value| value.trim());
@@ -89,7 +90,8 @@ impl Profile {
         Some(Self { kind, place, hidden, read, has_paths, row_copies })
     }
 
-    /// Returns the reason why the transform can never work in a sink with keys or values of this shape.
+    /// Returns the reason that the transform cannot work in a sink whose converter produces this
+    /// kind of data, such as plain strings. Returns `None` if it can work.
     pub(crate) fn mismatch(&self, shape: Shape) -> Option<String> {
         let Self { kind, place, .. } = self;
         let converter = if *place == RecordPart::Key { "key.converter" } else { "value.converter" };

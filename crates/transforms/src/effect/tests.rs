@@ -9,7 +9,8 @@ const CARD: &str = "4111-1111";
 const MASK: &str = "MaskField$Value fields=card";
 const REMOVE: &str = "ReplaceField$Value exclude=card";
 
-/// Builds a chain from lines of a class and its options. `topic=PATTERN` adds a predicate.
+/// Builds a chain with one transform for each line, such as `MaskField$Value fields=card`. The
+/// option `topic=PATTERN` adds a predicate.
 fn chain(lines: &[&str]) -> Chain {
     let mut config = BTreeMap::new();
     let mut set = |key: String, value: &str| config.insert(key, value.to_owned());
@@ -46,7 +47,7 @@ fn record(json: &serde_json::Value) -> Record {
     Record { value: SchemaAndValue::schemaless(value(json)), ..Record::new("shop") }
 }
 
-/// Returns an update in a trail.
+/// Builds an update event for `public.orders` that has `row` as both its old and its new row.
 fn update(row: &serde_json::Value) -> Record {
     let source = json!({ "name": "shop", "db": "app", "schema": "public", "table": "orders" });
     record(&json!({ "before": row, "after": row, "source": source, "op": "u" }))

@@ -182,7 +182,8 @@ pub(crate) fn outbox() -> Vec<Record> {
     records
 }
 
-/// Returns events with every temporal type, also in New York's gap and overlap and before 1970.
+/// Returns change events with every temporal type. The values include times before 1970 and times
+/// during New York's daylight saving transitions.
 pub(crate) fn times() -> Vec<Record> {
     let columns = |(seconds, zoned): (i64, &str)| {
         let (name, schema, _) = temporal("Timestamp", long("unset", 0));

@@ -322,7 +322,8 @@ fn headers_are_inferred_as_connect_infers_them() {
     none(found);
 }
 
-/// The headers are built, with a fixed seed, from the tokens that type inference looks for.
+/// Generates header values from tokens that affect type inference, such as brackets, and compares
+/// the inferred types with Kafka Connect's. The seed is fixed.
 #[test]
 fn random_headers_are_inferred_as_in_connect() {
     let words = [

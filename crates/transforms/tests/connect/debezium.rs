@@ -33,7 +33,8 @@ fn debezium(
     ask("transform", class, &borrowed(config), &to_json(record)).map(|answer| of_json(&answer))
 }
 
-/// Creates the transform of one line, or returns its first problem.
+/// Creates a transform from a line with its class and options. Returns the first problem's message
+/// if the options are invalid.
 fn transform(line: &'static str) -> Result<Box<dyn Transform>, String> {
     let (class, config) = cases(PACKAGE, line).next().unwrap();
     new_transform(&class, &options(&config)).map_err(|problems| problems[0].message.clone())
@@ -141,8 +142,8 @@ fn infinite_timestamps_stay_infinite() {
     assert_eq!(converter.apply(record.clone()), Ok(Some(record)));
 }
 
-/// Not compared with Kafka Connect: Debezium implements this rule in its Oracle connector, which
-/// the reference JVM does not load.
+/// This test is not compared with Debezium. Debezium implements the upper-case defaults in its
+/// Oracle connector, which the reference JVM does not load.
 #[test]
 fn default_outbox_columns_are_upper_case_for_oracle() {
     let columns = ["ID", "AGGREGATETYPE", "AGGREGATEID", "PAYLOAD"].map(|name| text(name, "x"));

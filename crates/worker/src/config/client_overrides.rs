@@ -79,8 +79,9 @@ pub(crate) fn is_secret(key: &str) -> bool {
     parted(key).is_some_and(secret)
 }
 
-/// Returns the client overrides, converter options and ignored keys that have no effect on a
-/// connector with the worker keys `keys`.
+/// Returns the keys in `given` that are accepted but have no effect, such as ignored client
+/// overrides and unused converter options. `keys` are the keys that the worker defines for this
+/// connector.
 pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<WithoutEffect> {
     let without = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
         OverrideOutcome::WithoutEffect(reason) => Some(WithoutEffect { key: key.clone(), reason }),
@@ -96,8 +97,8 @@ pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<With
     given.iter().filter_map(without).chain(options).chain(ignored).collect()
 }
 
-/// Returns a problem for each client override that is rejected for a connector with the worker keys
-/// `keys`.
+/// Returns a validation error for each Kafka client override in `given` that is not allowed. `keys`
+/// are the keys that the worker defines for this connector.
 pub(crate) fn problems(given: &Properties, keys: &[ConfigKey]) -> Vec<Problem> {
     let problem = |(key, value): (&String, &String)| match verdict(key, value, keys)? {
         OverrideOutcome::Refused(message) => Some(Problem { key: key.clone(), message }),
@@ -144,8 +145,8 @@ fn is_key(keys: &[ConfigKey], key: &str) -> bool {
     keys.iter().any(|own| own.name == key)
 }
 
-/// Returns the error message for an unknown setting, with the nearest valid name. Accepting a
-/// misspelt setting would silently omit it.
+/// Returns the error message for an unknown Kafka client setting. The message suggests the most
+/// similar valid name. Unknown settings are rejected so that a typo is not silently ignored.
 fn unknown(client: Client, name: &str) -> String {
     let keys = [worker_keys(), sink_keys()].concat();
     let honoured = keys.iter().filter_map(|key| parted(key.name));

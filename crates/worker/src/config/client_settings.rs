@@ -42,7 +42,7 @@ impl Client {
     }
 }
 
-/// The treatment of an override whose value differs from Highwater's behaviour.
+/// The action (ignore or reject) for a Kafka client override that Highwater cannot honour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OverrideHandling {
     /// The override is accepted and ignored.
@@ -58,7 +58,8 @@ pub struct ClientSettings {
     pub clients: &'static [Client],
     /// The setting names. A name that ends with `.*` matches every name with that prefix.
     pub names: &'static [&'static str],
-    /// The override values that match Highwater's behaviour. These values are always accepted.
+    /// The values of these settings that describe what Highwater already does. An override with one
+    /// of these values is always accepted.
     pub met: &'static [&'static str],
     /// The treatment (ignore or reject) of an override whose value is not listed in `met`.
     pub fate: OverrideHandling,
@@ -99,7 +100,8 @@ const BYTES: &str = "records are serialized by key.converter and value.converter
 const LOGIN: &str =
     "the server connects to its cluster only with the credentials in --kafka-config";
 
-/// The Java client settings that are not worker keys, grouped by the treatment of their overrides.
+/// The settings of Kafka's Java clients that are not worker keys, grouped by whether an override is
+/// ignored or rejected.
 pub const CLIENT_SETTINGS: &[ClientSettings] = &[
     settings(&[Producer], &["acks"], &["all", "-1"], WithoutEffect, SAFE),
     settings(&[Producer], &["enable.idempotence"], &["true"], WithoutEffect, SAFE),

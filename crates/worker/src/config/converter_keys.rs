@@ -21,9 +21,11 @@ pub(crate) const fn converter_key(role: Role) -> &'static str {
     }
 }
 
-/// Returns the converter, transform and predicate keys, in the order of the reference. Every sink,
-/// and every source that yields Connect values, accepts them in addition to its own keys and
-/// [`crate::worker_keys`].
+/// Returns the configuration keys for converters, transforms and predicates, in documentation
+/// order.
+///
+/// Every sink accepts these keys, and so does every source that produces structured Kafka Connect
+/// records. They are accepted in addition to the connector's own keys and [`crate::worker_keys`].
 pub fn record_keys() -> Vec<ConfigKey> {
     let (text, low) = (KeyType::String, Importance::Low);
     vec![

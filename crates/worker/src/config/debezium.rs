@@ -55,8 +55,10 @@ pub(crate) fn choose(properties: &mut Properties, stored: Option<&Properties>, b
     };
 }
 
-/// Appends a suffix to a configuration fingerprint if `debezium.defaults` is true. The fingerprint
-/// is stored with each offset, so the choice outlives the connector.
+/// Appends a suffix to a configuration fingerprint if `debezium.defaults` is true.
+///
+/// The fingerprint is stored with each offset. The setting can therefore still be read from the
+/// offsets after the connector is deleted.
 pub(crate) fn marked(fingerprint: String, config: &Config) -> String {
     if config.flag(DEBEZIUM_DEFAULTS) { fingerprint + MARK } else { fingerprint }
 }
@@ -66,7 +68,7 @@ pub(crate) fn is_marked(fingerprint: &str) -> bool {
     fingerprint.ends_with(MARK)
 }
 
-/// Returns a stored configuration as its user gave it.
+/// Returns a stored configuration without the internal key `highwater.debezium.defaults`.
 pub(crate) fn as_given(stored: &Properties) -> Properties {
     let mut properties = stored.clone();
     properties.remove(STORED);
@@ -79,8 +81,8 @@ pub(crate) fn warning(properties: &Properties) -> Option<&'static str> {
     (has_debezium_class(properties) && !is_chosen(properties)).then_some(DIFFERENCES)
 }
 
-/// Returns the configuration with `database.server.name`, Debezium 1's name of `topic.prefix`,
-/// renamed to that key. This applies to a connector with a Debezium class name and no `topic.prefix`.
+/// Renames the Debezium 1 key `database.server.name` to `topic.prefix`. Applies only to a connector
+/// that has a Debezium class name and does not set `topic.prefix`.
 pub(crate) fn with_topic_prefix(
     connector: &dyn SourceConnector,
     properties: &Properties,

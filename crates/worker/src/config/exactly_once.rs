@@ -22,8 +22,8 @@ pub(crate) enum Boundary {
 /// The delivery guarantee with which a task writes its records and offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
-    /// Records are written first, then their offset. A crash repeats the records that no offset
-    /// covers.
+    /// Records are written first, and their source offset afterwards. After a crash, the records
+    /// after the last stored offset are delivered again.
     AtLeastOnce,
     /// Records and offsets are written in one transaction.
     ExactlyOnce(Transactions),

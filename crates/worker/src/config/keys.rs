@@ -49,8 +49,8 @@ const TABLE_CLEANUP: &str = "topic.creation.default.cleanup.policy";
 const TABLE_RETENTION_MS: &str = "topic.creation.default.retention.ms";
 const TABLE_RETENTION_BYTES: &str = "topic.creation.default.retention.bytes";
 
-/// Returns the keys that every connector accepts in addition to its own, in the order of the
-/// reference.
+/// Returns the configuration keys that the worker defines for every connector, in documentation
+/// order.
 pub fn worker_keys() -> Vec<ConfigKey> {
     [RUN_KEYS, SENDING_KEYS, ERROR_KEYS, TRANSACTION_KEYS, TOPIC_KEYS].concat()
 }

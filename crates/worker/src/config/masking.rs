@@ -79,10 +79,11 @@ pub(crate) fn masked(
         .collect()
 }
 
-/// Replaces each unchanged mask with the stored secret.
+/// Replaces each masked value (`********`) in a submitted configuration with the stored secret.
 ///
 /// # Errors
-/// A key has a mask but no stored secret. A password of eight asterisks is assumed to be a mistake.
+/// Fails if a key is masked but has no stored secret. The mask is never accepted as a real
+/// password.
 pub(crate) fn unmask(
     plugin: Option<&Plugin>,
     given: &mut BTreeMap<String, String>,

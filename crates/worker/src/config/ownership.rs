@@ -50,7 +50,8 @@ pub(crate) fn impossible(topics: &Topics) -> Option<String> {
     topics.routing.named().iter().chain(beside(topics)).find_map(|topic| unnameable(topic))
 }
 
-/// Returns true if the source writes its own records to a topic of this name.
+/// Returns true if `topic` is one of the topics that `topics` names explicitly. Topics that only
+/// match the per-table prefix do not count.
 pub(crate) fn is_written(topics: &Topics, topic: &str) -> bool {
     topics.routing.named().iter().chain(beside(topics)).any(|own| own == topic)
 }
@@ -61,8 +62,8 @@ fn written(topics: &Topics) -> impl Iterator<Item = &String> {
     prefix.into_iter().chain(topics.routing.named()).chain(beside(topics))
 }
 
-/// Returns the names of the topics that a source uses besides its record topics: the schema topic
-/// and any side topics.
+/// Returns the names of a source's auxiliary topics: its schema topic and the topics in
+/// `topics.side`.
 fn beside(topics: &Topics) -> impl Iterator<Item = &String> {
     topics.schema.iter().chain(topics.side.iter().map(|side| &side.name))
 }
@@ -75,8 +76,8 @@ pub(crate) const fn key(topics: &Topics) -> &'static str {
     }
 }
 
-/// Returns the connector among `others` that owns a topic which `wanted` would write, and that
-/// topic (rule R2).
+/// Finds a connector in `others` that already owns one of the topics in `wanted` (rule R2). Returns
+/// the connector's name and the conflicting topic.
 pub(crate) fn owner<'a>(
     wanted: &Topics,
     mut others: impl Iterator<Item = (&'a str, &'a Topics)>,
@@ -94,8 +95,8 @@ pub(crate) fn writes(topics: &Topics, topic: &str) -> bool {
     shared(topics, &other).is_some()
 }
 
-/// Returns a topic of `theirs` that `mine` would also write. Per-table topics are matched by their
-/// prefix.
+/// Returns a topic that two connectors would both write, given the topics of each. Per-table topics
+/// are matched by the prefix in `mine`.
 fn shared(mine: &Topics, theirs: &Topics) -> Option<String> {
     if matches!((&mine.routing, &theirs.routing), (Routing::Shared(_), Routing::Shared(_))) {
         // Shared topics have no owner.
@@ -111,8 +112,8 @@ fn shared(mine: &Topics, theirs: &Topics) -> Option<String> {
     written(theirs).find(meets).cloned()
 }
 
-/// Returns the connector among `others` that already claims one of the exclusive resources in
-/// `wanted`, and that claim.
+/// Finds a connector in `others` that already uses one of the exclusive source resources in
+/// `wanted`. Returns the connector's name and the conflicting resource.
 pub(crate) fn claimed<'a>(
     wanted: &[Claim],
     mut others: impl Iterator<Item = (&'a str, &'a [Claim])>,

@@ -29,7 +29,8 @@ pub(crate) fn of_parts(properties: &Properties) -> Vec<Problem> {
     properties.keys().filter_map(part).flatten().collect()
 }
 
-/// Reports an unavailable version under both the version key and the class key.
+/// Returns validation errors if the requested plugin version is not available. The error is
+/// reported for both the version key and the class key.
 fn problems(properties: &Properties, key: &str, class: &str, version: &str) -> Vec<Problem> {
     let wanted = properties.get(key).map_or("", |wanted| wanted.trim());
     if wanted.is_empty() || wanted == version {

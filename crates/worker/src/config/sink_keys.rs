@@ -24,8 +24,8 @@ const SESSION: &str = "consumer.override.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.override.heartbeat.interval.ms";
 const METADATA_AGE: &str = "consumer.override.metadata.max.age.ms";
 
-/// Returns the keys that every sink accepts in addition to its own and [`crate::worker_keys`], in
-/// the order of the reference.
+/// Returns the configuration keys that the worker defines only for sinks, in documentation order.
+/// Sinks also accept [`crate::worker_keys`].
 pub fn sink_keys() -> Vec<ConfigKey> {
     [TOPIC_KEYS, DEAD_LETTER_KEYS, GROUP_KEYS, FETCH_KEYS].concat()
 }

@@ -35,8 +35,8 @@ pub(crate) fn check_key_count(properties: &Properties) -> Result<(), Vec<Problem
     Err(vec![Problem::new("configuration:", message)])
 }
 
-/// Rejects a long list of patterns that has a syntax error. Its connector would first compile all
-/// patterns before the invalid one, which takes far longer than parsing them.
+/// Checks the syntax of long lists of regular expressions before the connector compiles them.
+/// Parsing finds an invalid pattern much faster than compiling does.
 pub(crate) fn check_long_lists(properties: &Properties) -> Result<(), Vec<Problem>> {
     let is_invalid = |pattern: &String| {
         // With this limit, the builder stops after parsing.

@@ -49,8 +49,10 @@ pub enum ExactlyOnceSupport {
     /// At-least-once delivery.
     #[default]
     Disabled,
-    /// Sources deliver at least once, but a connector's previous tasks are still fenced. Other
-    /// workers of the group that have already enabled exactly-once rely on that fencing.
+    /// A transitional mode before exactly-once delivery is enabled.
+    ///
+    /// Sources still deliver at least once, but this worker fences a connector's previous tasks.
+    /// Workers that have already enabled exactly-once rely on that fencing.
     Preparing,
     /// Records and offsets are written in one transaction.
     Enabled,
@@ -206,23 +208,26 @@ pub struct WorkerConfig {
     pub offsets_topic: String,
     /// Compacted topic of statuses.
     pub status_topic: String,
-    /// Maximum time between an acknowledgement and the offset record that covers it, unless the
-    /// connector overrides it (rule P7).
+    /// Maximum delay between Kafka's acknowledgement of a record and the storing of its source
+    /// offset (rule P7). A connector can override this value.
     pub offset_flush_interval: Duration,
     /// Time that a stopping task has to reach the end of a transaction, unless the connector
     /// overrides it.
     pub drain_timeout: Duration,
-    /// Timeout for asking a source whether an offset may be changed, or how much log it retains.
+    /// Timeout for queries to a source system, such as validating an offset change or measuring its
+    /// retained transaction log.
     pub source_timeout: Duration,
     /// Timeout of a REST request.
     pub request_timeout: Duration,
     /// Timeout of the worker's health check.
     pub health_timeout: Duration,
-    /// Whether a source's missing topics are created. A trail is always created.
+    /// Whether the worker creates a source's missing topics. A trail (the single topic with all of
+    /// a source's changes) is created even if this is false.
     pub creates_topics: bool,
     /// Whether the topics that connectors use are tracked. See [`TopicTracking`].
     pub topic_tracking: TopicTracking,
-    /// Time between queries of how much log a source retains for a connector that is not running.
+    /// Interval at which the worker measures how much transaction log, such as WAL, a source
+    /// database retains for a connector that is not running.
     pub hold_interval: Duration,
     /// Maximum time to wait for the log to become reachable at startup.
     pub start_timeout: Duration,

@@ -17,17 +17,20 @@ pub(crate) enum Change {
     Put(Declaration, Mark),
     /// Delete a connector whose file was removed.
     Delete(String),
-    /// Remove the record that a file manages this connector. Used when no file defines the
-    /// connector any more, and the connector was created elsewhere or is already deleted.
+    /// Stop treating this connector as managed by a file, without deleting the connector.
+    ///
+    /// Applies when no file defines the connector any more, and the connector was not created from
+    /// a file or is already deleted.
     Release(String),
 }
 
-/// Returns the changes that make the connectors match the files. Deletions come first, so that
-/// their topics and resources are free.
+/// Returns the changes that make the connectors match the connector files. Deletions come first, so
+/// that new connectors can reuse the freed topics and resources.
 ///
-/// A file counts as removed after two scans have not found it, but never while the folder is empty,
-/// which may be an unmounted volume. An already deleted connector immediately stops being recorded
-/// as managed by a file.
+/// A file counts as removed once two scans have not found it. No file counts as removed while the
+/// folder is empty, because the folder may be an unmounted volume.
+///
+/// If a connector is already deleted, the record that links it to its file is removed immediately.
 pub(crate) fn changes(
     configs: &ConfigState,
     before: Option<&FolderScan>,

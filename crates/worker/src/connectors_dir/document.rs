@@ -113,8 +113,8 @@ impl<'a> Visitor<'a> for Members<'a> {
     }
 }
 
-/// Lowercases everything outside strings, so that `True` and `FALSE` parse. The only other capital
-/// letter that JSON allows there is an exponent's.
+/// Lowercases JSON text outside string literals, so that `True` and `FALSE` parse as booleans.
+/// Numbers are unaffected, because `1E3` and `1e3` are equal.
 fn with_lower_case_booleans(text: &str) -> String {
     let (mut is_quoted, mut is_escaped) = (false, false);
     let convert = |char: char| {

@@ -18,7 +18,8 @@ use crate::plugins::{Plugin, Plugins, listed};
 /// Maximum number of connector files in the folder.
 const MAX_FILES: usize = 10_000;
 
-/// A file that has been unchanged for this long is read at the first scan.
+/// Minimum age of a file's last modification for the file to be read immediately. A newer file is
+/// read only after a second scan finds it unchanged.
 const SETTLED: Duration = Duration::from_secs(2);
 
 /// File metadata that detects a change without reading the file.

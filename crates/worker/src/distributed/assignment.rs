@@ -32,11 +32,13 @@ impl Work {
 /// Assigned work by member ID.
 pub(crate) type Assignments = BTreeMap<String, BTreeSet<Work>>;
 
-/// Assigns `wanted` to the members in `running`, which holds the work that each currently runs.
-/// Connectors and tasks are balanced separately. The tasks of one connector are spread out where
-/// the balance permits, and as little work as possible moves.
+/// Distributes the connectors and tasks in `wanted` among the group's workers. `running` lists what
+/// each worker currently runs.
 ///
-/// A member must stop any work that is not in its new assignment.
+/// Connectors and tasks are balanced separately, and as few as possible are moved. The tasks of one
+/// connector go to different workers where the balance permits.
+///
+/// A worker must stop any connector or task that is not in its new assignment.
 pub(crate) fn assign(wanted: &BTreeSet<Work>, running: &Assignments) -> Assignments {
     let mut balance = Balance::of(wanted, running);
     if balance.shares.is_empty() {
@@ -82,7 +84,8 @@ impl Balance {
         self.leaving.contains_key(work) || self.shares.values().any(|works| works.contains(work))
     }
 
-    /// Returns how much work of a kind a member has or is about to receive.
+    /// Counts the connectors or tasks that match `kind` and that `member` runs or is about to
+    /// receive.
     fn load(&self, member: &str, kind: impl Fn(&Work) -> bool) -> usize {
         let has = self.shares.get(member).into_iter().flatten().filter(|work| kind(work)).count();
         let coming = self.leaving.iter().filter(|(work, to)| *to == member && kind(work)).count();

@@ -51,7 +51,8 @@ impl LocalAssignment {
         }
     }
 
-    /// Returns this worker's part of one connector.
+    /// Returns the parts of connector `name` (its instance and tasks) that are assigned to this
+    /// worker.
     pub(crate) fn portion(&self, name: &str) -> Portion {
         match self {
             Self::Alone => Portion::All,
@@ -111,7 +112,7 @@ impl LocalAssignment {
     }
 }
 
-/// The part of one connector that is assigned to a worker.
+/// The parts of one connector (its instance and tasks) that are assigned to a worker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Portion {
     All,

@@ -37,7 +37,8 @@ pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     found
 }
 
-/// Reports a lost offsets topic. All sources then start over, and nothing else would report it.
+/// Returns a finding if the offsets topic was lost and recreated. In that case every source starts
+/// from the beginning without any other warning.
 fn of_offsets(herder: &Herder) -> Option<Finding> {
     let topic = &herder.config.offsets_topic;
     let finding = Finding::new(

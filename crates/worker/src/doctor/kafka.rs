@@ -23,7 +23,7 @@ const REPLICAS: usize = 3;
 const IN_SYNC: i64 = 2;
 
 /// Milliseconds by which a broker's clock may be ahead of the local clock before a warning is
-/// reported. An acknowledgement takes less time than this limit.
+/// reported. The limit exceeds the normal latency of an acknowledgement.
 const CLOCK_AHEAD: i64 = 2_000;
 const CLOCK_BEHIND: i64 = 30_000;
 
@@ -256,8 +256,10 @@ fn unclean(topic: &str, config: &BTreeMap<String, String>) -> Option<Finding> {
     })
 }
 
-/// Compares the brokers' clocks with the local clock. Uses the append time of each trail's newest
-/// record, and the time at which this worker received its acknowledgement.
+/// Checks for skew between the brokers' clocks and the local clock.
+///
+/// For each trail (a source's single change topic), compares the broker's timestamp of the newest
+/// record with the local time at which that record was acknowledged.
 async fn of_clocks(herder: &Herder) -> Option<Finding> {
     let mut worst: Option<(i64, String)> = None;
     for plan in herder.plans.others("") {

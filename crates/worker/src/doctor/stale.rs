@@ -11,8 +11,10 @@ use crate::status::State;
 /// Maximum number of tables listed in the finding.
 const NAMED: usize = 10;
 
-/// Reports a connector's stale tables. If no local task is running or lists any, they are read from
-/// the source's snapshot report.
+/// Returns a finding that lists the tables whose downstream copies no longer match the source.
+///
+/// The list comes from the connector's local tasks. If none is running or lists a table, the list
+/// comes from the source's snapshot report.
 pub(super) async fn examine(herder: &Herder, name: &str) -> Option<Finding> {
     let tasks = herder.runners.statuses(name).0.map(|(_, tasks)| tasks).unwrap_or_default();
     let is_running = tasks.values().any(|task| task.state == State::Running);

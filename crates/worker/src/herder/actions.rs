@@ -84,8 +84,8 @@ impl Herder {
         Ok((pipeline, outcome))
     }
 
-    /// Returns the pipeline of a source that has exactly one partition. Sinks and sources with
-    /// several partitions have no reports or actions.
+    /// Returns the pipeline of a source connector that reads exactly one source partition. Only
+    /// such connectors support reports and operator actions.
     async fn only_reader(&self, name: &str) -> Result<Option<Arc<SourcePipeline>>, Refusal> {
         self.properties(name)?;
         let plan = self.plan(name).map_err(Refusal::Invalid)?;

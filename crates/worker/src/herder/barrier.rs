@@ -19,8 +19,8 @@ const WAIT: Duration = Duration::from_secs(5);
 /// paused, stopped or has failed.
 const STATE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The name and end offset of a source's trail (its single change topic), once the source has
-/// written all changes committed before a barrier request.
+/// The name and end offset of a source's change topic, taken after the source has caught up with a
+/// barrier request.
 pub(crate) struct TrailEnd {
     pub(crate) topic: String,
     pub(crate) offset: i64,

@@ -25,8 +25,8 @@ use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records}
 /// Time beyond the drain timeout that a request waits for a connector to stop.
 const END_GRACE: Duration = Duration::from_secs(10);
 
-/// Maximum time that a request waits for a connector to stop. This wait and a subsequent query of
-/// the source must together fit into the 90 s timeout of Highwater's REST client.
+/// Maximum time that a request waits for a connector to stop. The value leaves time to query the
+/// source afterwards, within the REST client's 90 s timeout.
 const LONGEST_END: Duration = Duration::from_secs(50);
 
 /// Whether a configuration created a connector or updated one.

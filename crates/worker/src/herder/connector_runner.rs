@@ -22,7 +22,8 @@ const FENCE_PAUSE: Duration = Duration::from_secs(1);
 /// Activity text of a connector that this worker no longer runs.
 const LEFT: &str = "Shut down by its worker";
 
-/// The desired state of a connector, with the part of it that is assigned to this worker.
+/// The desired state of a connector. `Portion` selects the tasks and connector instance that are
+/// assigned to this worker.
 #[derive(Clone)]
 pub(crate) enum ConnectorCommand {
     /// Run the tasks.
@@ -48,7 +49,8 @@ pub(crate) struct Here {
 }
 
 impl Here {
-    /// Returns true if nothing outside `portion` runs on this worker.
+    /// Returns true if this worker runs only tasks and a connector instance that `portion` assigns
+    /// to it.
     pub(crate) fn is_within(&self, portion: &Portion) -> bool {
         let tasks = self.tasks.keys().all(|id| portion.has_task(*id));
         tasks && (!self.connector || portion.has_connector())
@@ -289,10 +291,11 @@ impl ConnectorRunner {
         }
     }
 
-    /// Fences the connector's previous tasks, and waits until the desired state changes.
+    /// Fences the Kafka producers of the connector's previous tasks, then waits until the desired
+    /// state changes.
     ///
-    /// The tasks are fenced even if no task runs on this worker. A worker in `preparing` mode
-    /// fences on behalf of workers that already write in transactions.
+    /// Fencing is done even if this worker runs none of the tasks. Other workers may already use
+    /// exactly-once delivery, and they rely on it.
     async fn fence_or_change(&mut self, plan: &Plan) {
         let is_source = plan.tasks.first().and_then(TaskPlan::source).is_some();
         let support = self.shared.worker.exactly_once;

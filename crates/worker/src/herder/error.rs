@@ -33,7 +33,7 @@ pub(crate) enum Refusal {
     },
     /// 400: the connector of this name must be stopped first.
     NotStopped(String),
-    /// 409: an offset move no longer has the consequences that its plan showed.
+    /// 409: the consequences of an offset move have changed since the operator previewed them.
     StalePlan(String),
     /// 409: a sink's consumer group has active members, and only they may commit its offsets.
     GroupInUse {

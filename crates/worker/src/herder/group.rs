@@ -115,8 +115,8 @@ impl Herder {
         Peer { id: self.config.worker_id.clone(), url: sharing.url.clone() }
     }
 
-    /// Applies a new assignment. Returns true if work was revoked, in which case the worker must
-    /// rejoin so that others can receive it.
+    /// Applies a new assignment of connectors and tasks. Returns true if any was revoked. The
+    /// worker must then rejoin the group, so that the revoked work can be reassigned.
     async fn take(&self, assigned: Assigned) -> bool {
         let Assigned { identity, leads, assignment, lease } = assigned;
         let (leader, workers, has) = match protocol::decode::<Share>(&assignment) {
@@ -276,7 +276,8 @@ async fn next(member: &mut Member) -> GroupEvent {
     }
 }
 
-/// Awaits `work` while periodically telling the member that the worker is alive.
+/// Awaits `work`, and meanwhile signals periodically to the Kafka group client `member` that the
+/// worker is alive.
 async fn heard<T>(member: &Member, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     loop {

@@ -160,8 +160,8 @@ impl Herder {
         self.plans.get(name)
     }
 
-    /// Plans a configuration, which need not be stored. Uses the task configurations in `stored`,
-    /// if there are any.
+    /// Validates a connector configuration and builds its task plans. The configuration may be one
+    /// that is not stored yet. Uses the task configurations in `stored`, if there are any.
     pub(crate) async fn planned(
         &self,
         name: &str,
@@ -180,8 +180,8 @@ impl Herder {
         }
     }
 
-    /// Plans a connector's stored configuration even if the cached plan is current. The cached plan
-    /// stays in use until the new one is ready.
+    /// Rebuilds a connector's task plans from its stored configuration, bypassing the cache. The
+    /// cached plans stay in use until the new ones are ready.
     pub(crate) async fn plan_anew(&self, name: &str) {
         if let Some(given) = self.given(name) {
             self.plan_given(name, given).await;

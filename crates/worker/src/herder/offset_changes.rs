@@ -121,7 +121,8 @@ impl Herder {
         self.change(&plan, &stored, wanted, terms).await
     }
 
-    /// Waits briefly for a stop that was requested, because scripts change the offset right after it.
+    /// Waits briefly for a stopping connector to finish. Scripts often send an offset change
+    /// immediately after the stop request.
     async fn await_stop(&self, name: &str) {
         for _ in 0..100 {
             let is_stopping = matches!(self.stopped(name), Err(Refusal::NotStopped(_)));

@@ -20,8 +20,8 @@ use crate::storage::Mark;
 /// Time after which an unfinished folder scan is reported.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Delay before a rejected change is retried although its file is unchanged. Its preconditions may
-/// have changed.
+/// Delay before a rejected connector file is applied again without having been edited. The cause of
+/// the rejection may have gone away.
 const RETRY: Duration = Duration::from_secs(30);
 
 /// The latest results of scanning the folder.

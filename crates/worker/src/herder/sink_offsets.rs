@@ -111,8 +111,8 @@ impl Herder {
         self.history_record(&pipeline.name, changes.collect(), terms).await
     }
 
-    /// Rejects offsets for partitions that do not exist. A broker would report such a partition but
-    /// still store the other offsets.
+    /// Checks that every partition in an offset change exists. Without this check, the broker would
+    /// reject only the missing partitions and apply the rest of the change.
     async fn check_partitions(
         &self,
         pipeline: &SinkPipeline,

@@ -190,8 +190,8 @@ impl Herder {
         std::iter::once(Work::Connector(name.to_owned())).chain(tasks).collect()
     }
 
-    /// Recomputes the work to assign. Omits connectors whose stored task configurations are about
-    /// to be rewritten.
+    /// Recomputes the connectors and tasks that the leader must assign. Omits connectors whose
+    /// stored task configurations are about to be rewritten.
     pub(crate) fn update_wanted(&self) {
         self.wanted.send_if_modified(|old| {
             // Compute under the channel's lock, so that an older result never overwrites a newer

@@ -20,11 +20,12 @@ const RECORDS_PER_PARTITION: i64 = 200;
 const FETCH_BYTES: u32 = 256 << 10;
 
 impl Herder {
-    /// Checks a sink's transforms against its converters, and tries them on the newest records of
-    /// its topics. The transforms keep any warnings from the trial.
+    /// Checks that a sink's transforms suit its converters, and runs them on the newest records of
+    /// the sink's topics. Warnings from this trial run stay in the transforms.
     ///
     /// # Errors
-    /// If a transform can never work, or cannot hide a field of an existing record.
+    /// Fails if a transform can never work, or if it should hide a field of an existing record and
+    /// cannot.
     pub(super) async fn check_transforms(&self, sink: &SinkPipeline) -> Result<(), Vec<Problem>> {
         let chain = &sink.conversion.chain;
         let mut problems = chain.mismatches();

@@ -16,7 +16,8 @@ use crate::storage::StoredOffset;
 /// request changes the connector meanwhile.
 const ATTEMPTS: usize = 10;
 
-/// A validated configuration, with the lock under which it must be stored.
+/// A validated connector configuration, with the guard of the lock that serializes configuration
+/// changes.
 pub(crate) struct Admitted<'a> {
     pub(crate) turn: MutexGuard<'a, ()>,
     pub(crate) properties: Properties,
@@ -24,9 +25,12 @@ pub(crate) struct Admitted<'a> {
 }
 
 impl Herder {
-    /// Validates the configuration that `wanted` returns (name, secrets, keys and topics) and
-    /// acquires the lock to store it. The lock is not held while the connector's own validation
-    /// runs, because that may hang. If the connector changed meanwhile, the validation is repeated.
+    /// Validates the configuration that `wanted` returns, then acquires the lock that serializes
+    /// configuration changes.
+    ///
+    /// Validation covers the name, secrets, keys and topics. It runs without the lock, because
+    /// connector code may hang. If another request changes the connector meanwhile, the validation
+    /// is repeated.
     ///
     /// # Errors
     /// The configuration is invalid, the connector changed during every attempt, or this worker is

@@ -43,8 +43,8 @@ pub(crate) struct ConversionChain {
     pub(crate) chain: Arc<Chain>,
     /// Removes resolved secrets from error messages.
     redactor: Redactor,
-    /// The rows that an operator allows to be skipped on a trail (a source's single change topic).
-    /// If such a row fails to transform or convert, a gap record replaces it.
+    /// The rows that an operator has allowed to be skipped. If one of them fails to transform or
+    /// convert, a gap record marks the missing row in the source's change topic.
     pub(crate) gaps: SkipList,
 }
 
@@ -256,7 +256,7 @@ impl RoleConverter {
     }
 }
 
-/// Returns the kind of values that a converter reads.
+/// Returns the kind of value that the converter `class` produces when it deserializes a record.
 fn shape(class: &str, options: &Properties) -> Shape {
     const SCALARS: [&str; 7] =
         ["String", "ByteArray", "Short", "Integer", "Long", "Float", "Double"];

@@ -65,8 +65,9 @@ impl PlanCache {
         known.insert(name.to_owned(), Known { revision, planned, division });
     }
 
-    /// Returns true if the cached plan is valid, has this revision, and matches the `stored` task
-    /// configurations, if any.
+    /// Returns true if the connector's cached plan can be reused. The plan must be valid and built
+    /// from configuration `revision`. If `stored` is not empty, the plan must also have those task
+    /// configurations.
     pub(crate) fn fits(&self, name: &str, revision: u64, stored: &[Properties]) -> bool {
         self.0.lock().get(name).is_some_and(|known| {
             let divided = |plan: &Arc<Plan>| stored.is_empty() || plan.stored == stored;

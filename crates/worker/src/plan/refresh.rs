@@ -67,8 +67,10 @@ impl SinkPipeline {
     }
 }
 
-/// Returns the `new` pipeline, or `old` if `new` is `None`. Fails if the two pipelines use
-/// different sources, sinks or topics, which `leads_to` extracts for the comparison.
+/// Returns the `new` pipeline, or `old` if `new` is `None`.
+///
+/// `leads_to` returns the source, sink or topics that a pipeline uses. Fails if its result differs
+/// between the two pipelines.
 fn unmoved<T, U: PartialEq>(
     old: &Arc<T>,
     new: Option<T>,
@@ -141,8 +143,11 @@ fn unfit(problems: &[Problem]) -> ConnectorError {
     )
 }
 
-/// Returns the error for a reference that now resolves to another source, sink or topic. Ownership
-/// is checked only when a configuration is submitted.
+/// Returns the error for a secret reference whose new value selects a different source, sink or
+/// topic.
+///
+/// The change is rejected because conflicts with other connectors are checked only when a
+/// configuration is submitted.
 fn moved(name: &str) -> ConnectorError {
     ConnectorError::stop(
         "REFERENCE_MOVED",

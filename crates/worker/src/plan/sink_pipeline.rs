@@ -24,7 +24,8 @@ pub(crate) struct SinkPipeline {
     pub(crate) sink: SinkSettings,
     /// The converters and transforms between the log and the sink.
     pub(crate) conversion: Arc<ConversionChain>,
-    /// The stored properties, with references unresolved.
+    /// The configuration as stored, in which secret references such as `${env:NAME}` are not
+    /// resolved.
     pub(crate) given: Properties,
     /// Removes resolved secrets from messages.
     pub(crate) redactor: Redactor,

@@ -23,7 +23,8 @@ pub(crate) struct SourcePipeline {
     /// The task ID.
     pub(crate) task: u32,
     pub(crate) connector: Arc<dyn SourceConnector>,
-    /// The stored properties, with references unresolved.
+    /// The configuration as stored, in which secret references such as `${env:NAME}` are not
+    /// resolved.
     pub(crate) given: Properties,
     /// Removes resolved secrets from messages.
     pub(crate) redactor: Redactor,
@@ -34,7 +35,7 @@ pub(crate) struct SourcePipeline {
     pub(crate) fingerprint: String,
     /// The transforms and converters. `None` if the source encodes its own records.
     pub(crate) conversion: Option<Arc<ConversionChain>>,
-    /// The topic for skipped rows.
+    /// The settings of the dead-letter topic, which receives skipped rows.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
     /// The rows that an operator has allowed the source to skip.
     pub(crate) skips: SkipList,
@@ -127,8 +128,8 @@ fn dead_letters(
     }
 }
 
-/// Builds a source's transforms and converters. Rejects transforms that could drop or reroute a
-/// trail's records.
+/// Builds a source's transforms and converters. If the source writes a trail (one topic with all
+/// its changes), rejects transforms that could drop or reroute records.
 fn conversion(
     properties: &Properties,
     (topics, skips): (&Topics, &SkipList),
@@ -196,7 +197,7 @@ pub(crate) struct Parsed {
     pub(crate) config: Config,
     /// The transforms and converters. `None` if the source encodes its own records.
     pub(crate) conversion: Option<Arc<ConversionChain>>,
-    /// The topic for skipped rows.
+    /// The settings of the dead-letter topic, which receives skipped rows.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
     /// The rows that an operator has allowed the source to skip.
     pub(crate) skips: SkipList,

@@ -56,7 +56,8 @@ impl TaskPlan {
         }
     }
 
-    /// Returns the transforms of the task, or of each of its readers.
+    /// Returns the task's transform chains. A source task has a separate chain for each source
+    /// partition.
     pub(crate) fn transforms(&self) -> Vec<Arc<Chain>> {
         let conversions = match self {
             Self::Source(pipeline) => {
@@ -325,8 +326,8 @@ fn check_number(tasks: usize, settings: &TaskSettings) -> Result<(), Vec<Problem
     Ok(())
 }
 
-/// Rejects task configurations in which a secret reference was replaced, because the resolved
-/// secret would be stored.
+/// Checks that the task configurations keep every secret reference in `given` unchanged. Otherwise
+/// a resolved secret could be written to the configuration topic.
 fn check_references(given: &Properties, divided: &[Properties]) -> Result<(), Vec<Problem>> {
     let by_reference = given.iter().filter(|(_, value)| has_reference(value));
     let is_kept = |(key, value): &(&String, &String)| {

@@ -16,7 +16,7 @@ const CONVERTERS: [(Role, &str); 3] =
 
 const PLUGIN_VERSION: &str = "plugin.version";
 
-/// Returns the plugin's keys that do not depend on a configuration.
+/// Returns the definitions of the configuration keys that every connector of this class accepts.
 pub(crate) fn of_plugin(plugin: &Plugin) -> Vec<KeyDefinition> {
     let is_sink = matches!(plugin, Plugin::Sink(_));
     let mut all = plugin.config().keys().to_vec();
@@ -43,7 +43,8 @@ fn of_version(key: KeyDefinition, version: &str) -> KeyDefinition {
     key.with_default(Some(version.to_owned())).recommending(vec![version.to_owned()])
 }
 
-/// Returns the plugin's keys, plus those that the configuration `given` brings in.
+/// Returns the definitions of a connector's configuration keys. Includes the keys of the client
+/// overrides, converters, transforms and predicates that `given` configures.
 pub(crate) fn of_config(
     plugin: &Plugin,
     given: &Properties,
@@ -109,8 +110,8 @@ impl ConverterKey {
         }
     }
 
-    /// Returns the option keys of the configured converter. The default converter has none here,
-    /// because the worker sets its options.
+    /// Returns the option keys of the converter that `given` selects. Returns no keys if the
+    /// connector uses the worker's default converter, whose options the worker sets.
     fn keys(&self, given: &Properties) -> Vec<KeyDefinition> {
         let version = given.get(&self.version_key()).map_or(VERSION, |version| version.trim());
         if !given.contains_key(self.at) || version != VERSION {

@@ -168,8 +168,8 @@ pub(crate) struct Restart {
     only_failed: bool,
 }
 
-/// Restarts a connector. A connector instance runs no code of its own, so without `includeTasks`
-/// this only retries an invalid configuration.
+/// Handles a request to restart a connector. Without `includeTasks`, the only effect is that an
+/// invalid configuration is validated again, because the connector's code runs in its tasks.
 pub(crate) async fn restart(
     State(herder): App,
     Segments(name): Segments<String>,

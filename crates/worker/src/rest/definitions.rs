@@ -24,8 +24,8 @@ pub(crate) struct KeyDefinition {
     /// The recommended values. For a class key, all available classes.
     recommended: Vec<String>,
     visible: bool,
-    /// The value that a validation response shows if the key is not set. This value is not reported
-    /// as the key's default.
+    /// The value that a validation response shows if the key is not set. The key's definition does
+    /// not list this value as a default.
     implied: Option<String>,
 }
 
@@ -61,7 +61,8 @@ impl KeyDefinition {
             .titled_bare()
     }
 
-    /// Uses the client's own setting name as the title of an override.
+    /// Sets the display name of a Kafka client override to the setting name, without a prefix such
+    /// as `producer.override.`.
     fn titled_bare(self) -> Self {
         match client_overrides::setting(&self.name) {
             Some(setting) => Self { title: setting.to_owned(), ..self },
@@ -125,7 +126,7 @@ impl KeyDefinition {
         Self { group: Some(group.to_owned()), order, ..self }
     }
 
-    /// Sets the display name, with the width of Kafka Connect's own keys.
+    /// Sets the key's display name, and sets its display width to `LONG`.
     pub(crate) fn titled(self, title: String) -> Self {
         Self { title, width: "LONG", ..self }
     }

@@ -36,8 +36,8 @@ impl ResourceKind {
     }
 }
 
-/// The remedy during a rebalance. `GET /health` reports a worker that has left its group because
-/// Kafka is unreachable.
+/// The advice shown for a request that fails during a rebalance. It refers to `GET /health`, which
+/// shows whether the worker has lost its connection to Kafka.
 const REBALANCING_REMEDY: &str =
     "retry the request in a few seconds; if the error persists, GET /health reports the cause";
 

@@ -42,8 +42,8 @@ const ANSWERED: [HeaderName; 4] =
 /// HTTP server must accept it only from workers.
 pub const ON_BEHALF_OF: HeaderName = HeaderName::from_static("highwater-on-behalf-of");
 
-/// The user of a request that is authenticated by its connection rather than an `Authorization`
-/// header. The HTTP server adds it to the request's extensions.
+/// The name of a user who was authenticated by the connection, without an `Authorization` header.
+/// The HTTP server adds this value to the request's extensions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Caller(pub String);
 

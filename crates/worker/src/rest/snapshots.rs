@@ -1,4 +1,5 @@
-//! Snapshots on request. The source implements them as two operator actions and a report.
+//! REST handlers for on-demand table snapshots. The handlers call two operator actions and one
+//! report of the source connector.
 
 use axum::Json;
 use axum::extract::State;

@@ -10,8 +10,8 @@ use crate::plugins::Properties;
 /// The text that is shown in place of a secret.
 pub(crate) const MASK: &str = "********";
 
-/// A secret up to this length is masked only as a whole word. Otherwise it would match all over the
-/// text.
+/// Maximum length of a secret that is masked only where it appears as a whole word. Such a short
+/// secret would otherwise match inside many unrelated words.
 const SHORT: usize = 3;
 
 /// Minimum length at which a single line of a multi-line secret is masked separately. A shorter
@@ -96,8 +96,8 @@ impl Redactor {
     }
 }
 
-/// Drops the quoted value from an error message. The quote may be truncated, and would then escape
-/// masking.
+/// Removes the quoted setting value from a validation error message. The quoted value may be a
+/// truncated secret, which the redactor would not recognize.
 fn unquoted(message: &str) -> String {
     let wanted = message.rsplit_once("; it must be ").map(|(_, wanted)| wanted);
     match wanted {

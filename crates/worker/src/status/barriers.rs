@@ -16,7 +16,8 @@ use tokio::sync::watch;
 pub(crate) enum BarrierEnd {
     /// The log has acknowledged all changes that were committed before the barrier was requested.
     Passed {
-        /// The offset after the last record that this run has written to its trail, if any.
+        /// The offset after the last record that the task has written to its change topic since it
+        /// last started. `None` if there is no such record.
         trail_end: Option<i64>,
         stale_tables: Vec<StaleTable>,
     },
@@ -85,8 +86,8 @@ impl Barriers {
         ticket
     }
 
-    /// Returns the sequence number of the newest barrier request, or `None` if that request is
-    /// complete. A barrier that begins now completes all requests up to that number.
+    /// Returns the sequence number of the newest request to wait for the source (a barrier
+    /// request). Returns `None` if that request is already complete.
     pub(crate) fn unanswered(&self) -> Option<u64> {
         let progress = self.0.borrow();
         (progress.requested > progress.answered).then_some(progress.requested)

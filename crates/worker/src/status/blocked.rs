@@ -12,8 +12,8 @@ use crate::telemetry::TaskMetrics;
 /// Error code of a task that is blocked for any reason other than a full log.
 pub(crate) const STANDS_STILL: &str = "TASK_STANDS_STILL";
 
-/// A task is blocked if one operation takes this long. A poll takes 200 ms, and a sync of a busy disk
-/// takes seconds.
+/// Time that a single operation must take before its task is reported as blocked. The limit is well
+/// above a normal poll (200 ms) or an fsync on a busy disk (seconds).
 const STILL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Time that a task must have waited for a full log before the task is reported as blocked by that
@@ -23,8 +23,8 @@ const WAITED: SignedDuration = SignedDuration::from_secs(1);
 /// A sink is reported as waiting once its target has confirmed nothing for this long.
 const UNCONFIRMED: SignedDuration = SignedDuration::from_secs(5);
 
-/// Time without a confirmed record after which a sink is reported as waiting, if its target has
-/// confirmed records before. Such a target may only be slow.
+/// Time without a new confirmation after which a sink is reported as waiting for its target.
+/// Applies if the target has confirmed records before, and so may only be slow.
 const UNCONFIRMED_AFTER_PROGRESS: SignedDuration = SignedDuration::from_secs(15);
 
 /// Time without a confirmed record after which a sink is reported as waiting, if the sink is

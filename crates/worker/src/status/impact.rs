@@ -2,7 +2,8 @@
 
 use crate::plugins::Plugin;
 
-/// The consequence of each condition, as the doctor reports it.
+/// The sentences with which `highwater doctor` explains the consequences of a failed, retrying,
+/// paused or stalled connector.
 #[derive(Clone, Copy)]
 pub(crate) struct Impact {
     /// The consequence of a failed task.

@@ -18,7 +18,8 @@ use super::state::{State, status_json};
 /// Name of the status fact (a named value) that holds a task's warnings, one on each line.
 const WARNINGS: &str = "warnings";
 
-/// The latest report of the data that a source retains for a connector.
+/// The latest measurement of the data, such as WAL, that a source system retains until the
+/// connector has read it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Held {
     /// The time of the query.
@@ -28,7 +29,8 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// Wraps a report with the current time.
+    /// Creates a measurement of a source's retained data from the query result `hold`, timestamped
+    /// now.
     pub(crate) fn now(hold: Result<Option<Hold>, String>) -> Self {
         Self { seen: Timestamp::now(), hold }
     }
@@ -128,8 +130,10 @@ impl ConnectorStatus {
         states.find(|state| *state != State::Running).unwrap_or(otherwise)
     }
 
-    /// Returns the `connector` object of Kafka Connect's status. If the connector has no report of
-    /// retained data, a task's report is shown.
+    /// Returns the `connector` object of Kafka Connect's status response.
+    ///
+    /// The object includes the data, such as WAL, that the source retains. If the connector has no
+    /// such measurement, a task's measurement is used.
     pub(crate) fn connector_json(&self, worker_id: &str, version: Option<&str>) -> Value {
         let mut shown = self.connector.clone();
         if let KnownStatus::Here(status) = &mut shown
@@ -180,11 +184,11 @@ pub(crate) struct Status {
     pub(crate) activity: String,
     /// Detects that the log has stopped accepting the task's records.
     pub(crate) stall: StallDetector,
-    /// The reason why the task makes no progress. It is set when the status is read, because a
-    /// blocked task cannot report anything.
+    /// The reason why the task makes no progress. The reader of the status computes this field,
+    /// because a blocked task cannot update its own status.
     pub(crate) blocked: Option<Blocked>,
-    /// The time since which a sink's target has confirmed none of the waiting records. It is set with
-    /// `blocked`.
+    /// The time since which a sink has waited for its target to confirm any record. The reader of
+    /// the status computes this field.
     pub(crate) unconfirmed_since: Option<Timestamp>,
     /// The transforms of the task's latest run, which collect their own warnings.
     pub(crate) transforms: Vec<Arc<Chain>>,
@@ -205,12 +209,14 @@ pub(crate) struct Status {
     pub(crate) last_record: Option<Timestamp>,
     /// The newest offset stored since the server started.
     pub(crate) position: Option<SourceOffset>,
-    /// The generation that the task's records carry.
+    /// The generation id in the task's records. The id changes when records are deliberately
+    /// replayed, so that consumers do not drop them as duplicates.
     pub(crate) generation: Option<Generation>,
 }
 
 impl Status {
-    /// Returns the status of work that this worker has released and no other has reported yet.
+    /// Returns the status of a connector or task that this worker has stopped running, for use
+    /// until another worker reports a status.
     pub(crate) fn let_go() -> Self {
         let activity =
             "Released by this server; no other server has reported taking over".to_owned();
@@ -292,7 +298,7 @@ impl Status {
         self.transforms.iter().flat_map(|chain| chain.warnings()).collect()
     }
 
-    /// Returns the task's facts, with the warnings about its transforms added to its own.
+    /// Returns the named values in the task's status, with the warnings about its transforms added.
     fn all_facts(&self) -> Vec<Fact> {
         let mut facts = self.facts.clone();
         for warning in self.transform_warnings() {

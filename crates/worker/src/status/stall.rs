@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use jiff::{SignedDuration, Timestamp};
 
-/// Minimum wait that is reported. A shorter one may be an ordinary fsync on a busy disk.
+/// Minimum time that records must wait for the log's acknowledgement before a stall is reported. A
+/// shorter wait may be a normal fsync on a busy disk.
 const SHORT: SignedDuration = SignedDuration::from_secs(5);
 
 /// The timestamp value that means no record is waiting.

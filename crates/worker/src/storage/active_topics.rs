@@ -30,7 +30,8 @@ pub(crate) struct ActiveTopics {
     tracking: TopicTracking,
     journal: Journal,
     known: Mutex<Known>,
-    /// Counts removals, so that tasks know when to report their topics again.
+    /// A counter that increases whenever an active topic is removed. When it changes, tasks report
+    /// their topics again.
     resets: AtomicU64,
 }
 
@@ -109,12 +110,14 @@ impl ActiveTopics {
     }
 }
 
-/// Reports each topic that one task uses, once.
+/// A task's handle for marking topics as active. It reports each topic only once, until the active
+/// topics are reset.
 pub(crate) struct UsedTopics {
     all: Arc<ActiveTopics>,
     connector: String,
     task: u32,
-    /// The reset count for which `told` is valid.
+    /// The value of the shared reset counter at the last check. If the counter changes, the cache
+    /// of reported topics (`told`) is cleared.
     resets: u64,
     told: HashSet<Arc<str>>,
 }

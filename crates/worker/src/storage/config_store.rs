@@ -52,7 +52,8 @@ pub(crate) struct ConfigState {
     given: u64,
     targets: BTreeMap<String, TargetState>,
     tasks: BTreeMap<String, TaskConfigs>,
-    /// The task count of each connector's last fencing.
+    /// The number of tasks in each connector's latest `tasks-fencing-NAME` record, by connector
+    /// name.
     fenced: BTreeMap<String, u32>,
     /// The file that manages each file-defined connector, by connector name.
     marks: BTreeMap<String, Mark>,
@@ -94,8 +95,10 @@ impl ConfigState {
         self.tasks(name).committed().map_or(0, |tasks| tasks.len())
     }
 
-    /// Returns each connector's task count at its last fencing. The count outlives the connector,
-    /// because a new connector of the same name has the same transactional IDs.
+    /// Returns the number of tasks in each connector's latest `tasks-fencing-NAME` record.
+    ///
+    /// The number is kept after the connector is deleted, because a new connector of the same name
+    /// reuses the transactional IDs.
     pub(crate) const fn fenced(&self) -> &BTreeMap<String, u32> {
         &self.fenced
     }

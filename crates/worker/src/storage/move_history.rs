@@ -1,8 +1,10 @@
-//! The history of a connector's offset moves, in the worker's offsets topic.
+//! The history of a connector's offset moves, stored in the worker's offsets topic.
 //!
-//! A move is stored as the offset of a connector whose name has a control character, which no real
-//! name has. Kafka Connect and earlier releases therefore read the record and never use it. Moves
-//! take turns among [`KEPT_MOVES`] keys, so compaction removes the older ones.
+//! Each move is stored as an offset record of a fictitious connector. That connector's name
+//! contains a control character, so no real connector can have it. Kafka Connect and earlier
+//! releases can therefore parse the record but never use it.
+//!
+//! The records cycle through [`KEPT_MOVES`] keys, so compaction removes the older moves.
 
 use highwater_connector::{SourceOffset, SourcePartition};
 use highwater_kafka::{KafkaError, OutgoingRecord};

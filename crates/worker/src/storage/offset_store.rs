@@ -21,7 +21,8 @@ const REASON_HEADER: &str = "hw.reason";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StoredOffset {
     pub(crate) partition: SourcePartition,
-    /// The offset. `None` after a reset, and while only a generation is stored.
+    /// The source offset. `None` if the offset was reset, or if the task has not stored its first
+    /// offset yet.
     pub(crate) offset: Option<SourceOffset>,
     pub(crate) mark: Option<GenerationMark>,
     pub(crate) tail: Tail,
@@ -138,8 +139,10 @@ pub(crate) fn key(connector: &str, partition: &SourcePartition) -> Bytes {
     serde_json::json!([connector, partition.0]).to_string().into_bytes().into()
 }
 
-/// Returns the offset record of a running task. Before the first offset, its value is an empty map,
-/// because the generation must be stored before any record carries it (rule P4).
+/// Builds the record with which a running task stores its source offset.
+///
+/// A task must store its generation id before it writes any record with that id (rule P4). If the
+/// task has no offset yet, the record's value is an empty map.
 pub(crate) fn task_record(
     topic: &str,
     key: &Bytes,
@@ -159,8 +162,8 @@ pub(crate) fn task_record(
     }
 }
 
-/// Returns the offset record for an operator's change. It has no `hw.tail`, and no `hw.generation`,
-/// so that the next start creates a new generation (rule P4).
+/// Builds the offset record for a change made by an operator. The record omits the `hw.tail` and
+/// `hw.generation` headers, so the task creates a new generation id when it next starts (rule P4).
 pub(crate) fn edited_record(
     topic: &str,
     key: &Bytes,

@@ -27,10 +27,12 @@ pub(crate) async fn ensure_internal(admin: &Admin, name: &str) -> Result<bool, K
     create(admin, name, &STATE).await
 }
 
-/// Creates a source's trail, schema topic and side topics, or validates them if they exist.
+/// Creates a source's change topic, schema topic and auxiliary topics. Validates the settings of
+/// those that already exist.
 ///
 /// # Errors
-/// `TOPIC_UNFIT` if an existing topic's settings would break a guarantee, or the log's error.
+/// Returns `TOPIC_UNFIT` if an existing topic's settings would break a guarantee. Also fails if a
+/// Kafka request fails.
 pub(crate) async fn ensure_connector(
     admin: &Admin,
     pipeline: &SourcePipeline,
@@ -48,8 +50,8 @@ pub(crate) async fn ensure_connector(
     Ok(())
 }
 
-/// Creates or validates a schema topic or side topic. If it has an `owner`, no one else may write
-/// to it.
+/// Creates a source's schema topic or auxiliary topic, or validates the topic if it exists. If
+/// `owner` is set, only that owner may write to the topic.
 async fn ensure_beside(
     admin: &Admin,
     name: &str,
@@ -163,8 +165,8 @@ async fn exists(admin: &Admin, topic: &str) -> Result<(), ConnectorError> {
     })
 }
 
-/// Returns the error for a record addressed to a worker state topic, where it would be misread as
-/// state.
+/// Returns the error for a connector that tries to write to the worker's configuration, offsets or
+/// status topic. The worker would misread such a record as its own state.
 pub(crate) fn own(topic: &str) -> ConnectorError {
     ConnectorError::stop(
         "TOPIC_UNFIT",

@@ -11,9 +11,11 @@ use crate::storage::TRANSACTION_TIMED_OUT;
 pub(crate) struct Overlong(Option<Option<SourceOffset>>);
 
 impl Overlong {
-    /// Classifies the error of a run that started from `position`. With
-    /// `transaction.boundary=connector`, a second transaction timeout at the same position is
-    /// permanent, because that source transaction can never fit.
+    /// Decides whether a task's error is permanent. `position` is the source offset at which the
+    /// task started.
+    ///
+    /// With `transaction.boundary=connector`, a second Kafka transaction timeout at the same offset
+    /// is permanent. The source transaction is then too long to finish within the timeout.
     pub(crate) fn judged(
         &mut self,
         error: ConnectorError,

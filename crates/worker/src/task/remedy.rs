@@ -1,13 +1,13 @@
-//! Completes the remedy of an error that leaves a task FAILED.
+//! Adds restart instructions to the advice in an error that leaves a task FAILED.
 
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
 
-/// Substrings that identify a restart command in an error's remedy text. A command that prints a
-/// restart command also counts.
+/// Substrings which show that an error's advice already tells the user how to restart the task,
+/// directly or through a command that prints the restart command.
 const STARTS: [&str; 3] = ["highwater connector ", " --dry-run", " --resume"];
 
-/// Rewrites an error's remedy for a task that has failed. Such a task does not notice a fix at its
-/// source, so the remedy must include the restart and must not promise a retry.
+/// Rewrites the advice in the error of a FAILED task. A failed task does not retry by itself, so
+/// the advice must tell the user to restart the task and must not promise a retry.
 pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Backoff {
         let advice: Vec<_> =

@@ -11,7 +11,7 @@ use crate::plan::SourcePipeline;
 use crate::plugins::silent;
 use crate::status::{Held, Status};
 
-/// Polls a source's retention, with the worker's interval and timeout.
+/// A periodic query of how much data, such as WAL, a source system retains for a connector.
 #[derive(Clone, Debug)]
 pub(crate) struct RetentionProbe {
     worker: WorkerConfig,

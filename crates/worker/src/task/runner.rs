@@ -40,9 +40,11 @@ pub(crate) enum TaskCommand {
 /// Time beyond the drain timeout after which a stopping task is aborted.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time that a restarted source task must run to count as recovered, if it then fails with the same
-/// error code. Written records do not prove recovery, because many sources write some at every
-/// start.
+/// Minimum time that a restarted source task must run before a repeat of the same error counts as a
+/// new failure.
+///
+/// Writing records is not enough to count as recovered, because many sources write a few records at
+/// every start.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
 /// The longest time between two probes of a sink's lag.
@@ -100,8 +102,8 @@ pub(crate) fn spawn(
     (TaskHandle { wish, status: seen }, ended)
 }
 
-/// Periodically measures a sink's lag while its poll loop does not, such as between runs. Ends with
-/// the runner.
+/// Periodically measures a sink's lag whenever the sink's poll loop is not measuring it, for
+/// example during a restart. Returns when the task's runner exits.
 async fn probe_lag(
     mut wishes: watch::Receiver<TaskCommand>,
     shared: Arc<Shared>,
@@ -190,7 +192,8 @@ impl Runner {
         }
     }
 
-    /// Waits until the desired state changes, and polls the source's retention meanwhile.
+    /// Waits until the task's desired state changes. Meanwhile, periodically measures how much data
+    /// the source system retains for the task.
     async fn idle(&mut self, pipeline: Option<Arc<SourcePipeline>>) {
         let retention_probe = self.shared.retention_probe.clone().on(pipeline, self.status.clone());
         tokio::select! {
@@ -234,8 +237,8 @@ impl Runner {
         }
     }
 
-    /// Reports that the task is opening. It is RESTARTING after a failure and UNASSIGNED otherwise,
-    /// because RUNNING means that it reads.
+    /// Sets the state of a starting task to RESTARTING after a failure, and to UNASSIGNED
+    /// otherwise. The state becomes RUNNING only once the task has opened.
     async fn enter_opening(&self, plan: &TaskPlan) {
         let error = self.status.borrow().error.clone().filter(|_| self.trouble.is_some());
         let state = if error.is_some() { State::Restarting } else { State::Unassigned };
@@ -334,8 +337,8 @@ impl Runner {
         }
     }
 
-    /// Logs a failure during a drain. The task has stopped anyway, so the next desired state
-    /// applies.
+    /// Logs an error that occurred while the task was stopping. The error does not mark the task as
+    /// failed.
     fn note_end(&self, ended: Result<(), ConnectorError>) {
         if let Err(error) = ended {
             tracing::warn!(%error, "the task failed while stopping");
@@ -418,7 +421,8 @@ impl Runner {
     }
 }
 
-/// A task's first activity and facts.
+/// The initial status of a task that has just opened: a sentence on what it is doing, and named
+/// values.
 type Opened = (String, Vec<Fact>);
 
 /// The channels between a runner and its running task.

@@ -21,8 +21,8 @@ use crate::telemetry::MeterRegistry;
 /// Timeout for writing a status. This worker still serves the status if the write fails.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The stop signal of a task. Once it is `Some`, the task stops at the end of a transaction, or at
-/// that deadline.
+/// A channel that tells a task to stop. `Some(deadline)` means: stop at the end of the current
+/// transaction, but no later than `deadline`.
 pub(crate) type StopSignal = watch::Receiver<Option<Instant>>;
 
 /// The clients and state that all runners of a worker share.

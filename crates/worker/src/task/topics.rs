@@ -21,7 +21,7 @@ pub(crate) struct TopicFacts {
 /// Prepares a task's topics for writing, and caches their settings.
 pub(crate) struct TaskTopics {
     known: HashMap<Arc<str>, TopicFacts>,
-    /// The topics that need no further preparation. `last` caches the most recently used one.
+    /// The settings of the topics that have already been created or validated, by topic name.
     prepared: HashMap<Arc<str>, TopicFacts>,
     last: Option<(Arc<str>, TopicFacts)>,
     /// The tracker to which written topics are reported.
@@ -39,8 +39,8 @@ impl TaskTopics {
         Self { known: known.into_iter().collect(), prepared, last, used, tables, forbidden }
     }
 
-    /// Allows further topics, which are created on first use, except the worker's own in
-    /// `forbidden`.
+    /// Allows writes to any topic that is not in `forbidden`. A missing topic is created on first
+    /// use.
     pub(crate) fn with_tables(
         mut self,
         admin: Admin,

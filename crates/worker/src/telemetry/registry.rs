@@ -1,6 +1,7 @@
-//! The metrics of all tasks, and their Prometheus text. A task's series are removed with the task,
-//! which no recorder of the `metrics` facade supports. The number of series is therefore bounded by
-//! the number of tasks.
+//! Stores the metrics of all tasks and renders them in Prometheus' text format.
+//!
+//! A task's series are removed when the task ends, which keeps the number of series bounded. The
+//! recorders of the `metrics` crate cannot remove series, so they are not used here.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -32,7 +33,8 @@ impl MeterRegistry {
         self.0.lock().get(&(connector.to_owned(), task)).cloned()
     }
 
-    /// Removes a task's metrics, unless a successor has already registered its own.
+    /// Removes a task's metrics, unless a newer instance of the same task has already replaced
+    /// them.
     pub(crate) fn end(&self, connector: &str, task: u32, meter: &Arc<TaskMetrics>) {
         let name = (connector.to_owned(), task);
         let mut kept = self.0.lock();

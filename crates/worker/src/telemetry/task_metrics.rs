@@ -88,15 +88,14 @@ pub(crate) struct Move {
     pub(crate) at: Timestamp,
 }
 
-/// The times, in Unix milliseconds, since which a sink's records have waited for its target. They
-/// continue across restarts of the task.
+/// The timestamps, in Unix milliseconds, that show how long a sink has been waiting for its target
+/// system. They are kept across restarts of the task.
 #[derive(Debug, Default)]
 pub(crate) struct TargetWait {
     /// The time since which records have waited without the target confirming any.
     pub(crate) unconfirmed_since: Level,
-    /// The time since which records have waited for a target that makes no progress. The time is
-    /// reset when the target confirms a record or does other work, or when the sink chooses to
-    /// wait.
+    /// The time at which the sink's target stopped making progress on waiting records. It is reset
+    /// when the target confirms a record or does other work, and when the sink waits deliberately.
     pub(crate) stalled_since: Level,
     /// The time since which the same record has been retried. The target may be confirming others.
     pub(crate) stuck_since: Level,
@@ -118,14 +117,16 @@ impl TargetWait {
         self.stalled_since.set(None);
     }
 
-    /// Returns the milliseconds for which the target has been stalled or has failed one record.
+    /// Returns how long the sink's target has made no progress or has kept failing the same record,
+    /// in milliseconds.
     pub(crate) fn stalled_for(&self, now: i64) -> i64 {
         let since = self.stalled_since.get().into_iter().chain(self.stuck_since.get()).min();
         since.map_or(0, |since| (now - since).max(0))
     }
 }
 
-/// One task's metrics. Counters continue across restarts; a source's gauges are unknown between runs.
+/// The metrics of one task. Counters keep their values when the task restarts. A source task's
+/// gauges have no value while the task is not running.
 #[derive(Debug, Default)]
 pub(crate) struct TaskMetrics {
     /// True for a sink task, false for a source task.
@@ -145,7 +146,8 @@ pub(crate) struct TaskMetrics {
     pub(crate) measured: Level,
     /// The task's lag, in milliseconds.
     pub(crate) lag: Level,
-    /// The number of a source's stale tables when its task last ran.
+    /// The number of source tables whose downstream copies no longer match the source, as last
+    /// reported by the task.
     pub(crate) stale_tables: Level,
     pub(crate) commits: Commits,
     pub(crate) commit_failures: Count,

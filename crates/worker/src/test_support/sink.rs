@@ -44,7 +44,7 @@ pub(crate) struct Shelf {
     pub(crate) durable: BTreeMap<TopicPartition, Vec<i64>>,
     /// The results of the next calls of `put`. Afterwards, `put` accepts everything.
     pub(crate) script: VecDeque<Put>,
-    /// While true, nothing becomes durable.
+    /// While true, the fake sink accepts records but does not make them durable.
     pub(crate) soft: bool,
     /// A rewind to request in the next `open`.
     pub(crate) rewind: Option<(TopicPartition, i64)>,

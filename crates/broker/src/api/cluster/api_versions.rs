@@ -5,7 +5,7 @@ use highwater_protocol::{
     SupportedFeatureKey,
 };
 
-/// The first version in which a client names its software (KIP-511).
+/// The first ApiVersions version in which a client sends its software name and version (KIP-511).
 const NAMED_SINCE: i16 = 3;
 
 /// Name of the feature that advertises the transaction protocol version. Clients use protocol
@@ -38,7 +38,8 @@ pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsR
     }
 }
 
-/// Returns the response to an unsupported ApiVersions version. Clients decode it as version 0.
+/// Returns the error response to an ApiVersions request whose own version is not supported. Clients
+/// decode this response in the version 0 format.
 pub(crate) fn unsupported() -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
@@ -73,8 +74,8 @@ mod tests {
     const BEGIN: &str = "<!-- offered:begin -->\n";
     const END: &str = "<!-- offered:end -->";
 
-    /// With `HIGHWATER_WRITE_DOCS=1`, the test rewrites the table of supported APIs in the
-    /// documentation.
+    /// Checks the table of supported APIs in `kafka-compatibility.md`. With
+    /// `HIGHWATER_WRITE_DOCS=1`, the test regenerates the table instead.
     #[test]
     fn documentation_lists_the_supported_apis() {
         let path =

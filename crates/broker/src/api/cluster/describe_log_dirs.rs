@@ -55,8 +55,8 @@ fn topic(
     DescribeLogDirsTopic { name, partitions: partitions.into_values().collect() }
 }
 
-/// Describes a partition. Returns None if it does not exist or could not be opened, because its
-/// size is then unknown.
+/// Returns a partition's entry, with its size, for a DescribeLogDirs response. Returns `None` if
+/// the partition does not exist or could not be opened.
 fn partition(node: &Node, topic: &str, index: i32) -> Option<DescribeLogDirsPartition> {
     let partition = node.log.partition(topic, index)?;
     let state = partition.watermarks_now().state;

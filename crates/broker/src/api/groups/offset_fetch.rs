@@ -7,7 +7,7 @@ use crate::node::Node;
 
 /// The first OffsetFetch version that can query several groups in one request.
 const BATCHED_SINCE: i16 = 8;
-/// The first version with a group-level error field.
+/// The first OffsetFetch version whose response has an error code for the whole group.
 const HAS_GROUP_ERROR: i16 = 2;
 
 pub(crate) fn answer(

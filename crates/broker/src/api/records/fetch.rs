@@ -76,7 +76,8 @@ struct Query {
     /// Maximum number of bytes across all partitions.
     most: usize,
     topics: Vec<(String, Vec<PartitionFetch>)>,
-    /// The request's metadata, and the errors for its unauthorized topics.
+    /// The request's header fields, and the errors to add to the response for topics that the
+    /// client may not read.
     asked: (Call, DeniedParts<FetchResponse>),
 }
 
@@ -129,8 +130,8 @@ impl Query {
         blocking(move || self.find_and_send(writer)).await
     }
 
-    /// Looks for records and, once there are enough, sends as much of the response as the writer
-    /// accepts.
+    /// Looks for records. If the Fetch can then be answered, sends as much of the response as
+    /// `writer` accepts.
     ///
     /// Blocks on disk I/O if a partition [has unread records](Self::is_behind).
     fn find_and_send(mut self, writer: Option<SendfileWriter>) -> io::Result<Advanced> {
@@ -159,8 +160,8 @@ impl Query {
         taken - before
     }
 
-    /// Returns true if the response can be sent now: there are enough bytes, there are no
-    /// partitions, or a partition has failed.
+    /// Returns true if the Fetch must be answered now. That is the case if enough bytes were found,
+    /// a partition has failed, or the request lists no partitions.
     fn is_answered(&self) -> bool {
         let bytes = self.bytes();
         bytes >= self.least.min(self.most)

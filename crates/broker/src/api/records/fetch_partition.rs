@@ -13,14 +13,15 @@ use crate::node::Node;
 #[derive(Clone, Copy)]
 pub(super) struct FetchBudget {
     pub(super) visible: Visible,
-    /// Remaining byte budget across all partitions.
+    /// The number of bytes that the Fetch response may still include, across all partitions.
     pub(super) room: usize,
     /// True if the Fetch has found no records yet. The first record batch may then exceed the byte
     /// limits.
     pub(super) first: bool,
 }
 
-/// One partition of a Fetch.
+/// The read position of a Fetch request in one partition, and the records or the error found there
+/// so far.
 pub(super) struct PartitionFetch {
     index: i32,
     source: Result<Source, ApiError>,
@@ -34,7 +35,7 @@ struct Source {
     epoch: i32,
     /// The next offset to read.
     next: i64,
-    /// Remaining byte budget of this partition.
+    /// The number of bytes that the Fetch response may still include from this partition.
     room: usize,
     found: Vec<Slice>,
     /// The distinct aborted transactions that have records in `found`.
@@ -55,8 +56,8 @@ impl PartitionFetch {
         Self { index: asked.partition, source }
     }
 
-    /// Returns true if the next offset to read is below the end offset that the client may see. A
-    /// read would then return records or an error.
+    /// Returns true if the partition has records that the client may see and that this Fetch has
+    /// not yet read.
     pub(super) fn is_behind(&self, visible: Visible) -> bool {
         self.source
             .as_ref()
@@ -94,7 +95,8 @@ impl PartitionFetch {
         }
     }
 
-    /// Returns the partition's response and the slices that hold its records.
+    /// Returns the partition's entry in the Fetch response, and the log file ranges that contain
+    /// its records.
     pub(super) fn into_response(self, visible: Visible) -> (PartitionData, Vec<Slice>) {
         match self.source {
             Ok(source) => source.into_response(self.index, visible),

@@ -14,10 +14,11 @@ use highwater_protocol::{
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// The first version that supports `OFFSET_NOT_AVAILABLE`.
+/// The first ListOffsets version whose clients understand the error `OFFSET_NOT_AVAILABLE`.
 const NOT_AVAILABLE_SINCE: i16 = 5;
 
-/// The kind of requester, which determines the visible offsets.
+/// The sender of a ListOffsets request: a client or a follower replica. The sender determines the
+/// highest offset that can be returned.
 #[derive(Clone, Copy)]
 enum Requester {
     Client(Isolation),
@@ -59,8 +60,8 @@ impl<'a> OffsetQuery<'a> {
         Self { node, version, asker: Requester::of(request), named }
     }
 
-    /// Builds the response for one topic. A duplicated partition gets a single `INVALID_REQUEST`
-    /// entry, as in Kafka.
+    /// Builds the ListOffsets response for one topic. A partition that the request lists more than
+    /// once gets a single `INVALID_REQUEST` entry, as in Kafka.
     fn of_topic(&mut self, asked: &'a ListOffsetsTopic) -> ListOffsetsTopicResponse {
         let partitions = asked.partitions.iter().filter_map(|one| {
             let named = self.named.remove(&(asked.name.as_str(), one.partition_index))?;
@@ -113,13 +114,16 @@ fn log_end(partition: &highwater_log::Partition) -> FoundOffset {
     FoundOffset { offset: watermarks.log_end, timestamp: -1, leader_epoch: watermarks.leader_epoch }
 }
 
-/// Interprets a request's timestamp. Returns None if the value is unknown or needs a later version.
+/// Parses the timestamp field of a ListOffsets request, in which negative values have special
+/// meanings such as -1 for latest. Returns `None` if `version` does not define the value.
 fn spec(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     OffsetSpec::from_wire(timestamp).filter(|spec| version >= spec.since_version())
 }
 
-/// Maps a log error to an error code. A poisoned partition reopens itself, so its error is
-/// retriable: `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` before version 5.
+/// Maps a log error to a ListOffsets error code.
+///
+/// A partition that has had an I/O error (`LogError::Poisoned`) reopens automatically. It therefore
+/// gets a retriable code: `OFFSET_NOT_AVAILABLE`, or `LEADER_NOT_AVAILABLE` before version 5.
 fn refusal(error: LogError, version: i16) -> ErrorCode {
     match error {
         LogError::Poisoned { .. } if version < NOT_AVAILABLE_SINCE => {

@@ -1,4 +1,6 @@
-//! Handlers that write, read and delete records. They may depend on the `topics` module.
+//! Handlers that write, read and delete records.
+//!
+//! Dependency rule: these handlers may import the sibling module `topics`.
 
 pub(super) mod delete_records;
 pub(super) mod fetch;

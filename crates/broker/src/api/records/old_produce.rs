@@ -6,8 +6,8 @@ use highwater_protocol::{ErrorCode, Message, ProduceRequest, Reader, RequestHead
 
 use crate::api::call::{Call, Reply, RequestError};
 
-/// The Produce version used to decode requests of versions 0 to 2. Its format only adds a leading
-/// transactional id.
+/// The Produce version whose decoder is used for requests of versions 0 to 2. Version 3 differs
+/// from them only by a transactional id at the start of the request.
 const READ_AS: i16 = 3;
 /// The encoding of a null transactional id.
 const NO_TRANSACTION: &[u8] = &[0xff, 0xff];

@@ -1,4 +1,5 @@
-//! Produce: appends immediately, and responds as the `acks` setting requires (rule L1).
+//! The handler for Produce requests. It appends the records immediately. With `acks=-1`, it
+//! responds only once the records are durable.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use highwater_protocol::records::{BatchError, Compression, batches};
 
 use crate::api_error::ApiError;
 
-/// The first version at which a batch may be compressed with zstd (KIP-110).
+/// The first Produce version in which a batch may be compressed with zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 
 pub(super) fn check(version: i16, records: &Bytes) -> Result<(), ApiError> {

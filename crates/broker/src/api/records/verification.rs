@@ -1,8 +1,9 @@
-//! Checks that a batch belongs to an open transaction of its producer (KIP-890). From Produce
-//! version 12, the partition is first added to the transaction.
+//! Checks that a produced batch belongs to an open transaction of its producer (KIP-890). From
+//! Produce version 12, the batch's partition is first added to the transaction.
 //!
-//! Every transactional batch is verified before it is appended. The transaction could end between
-//! verification and append, so the log rejects the batch if a marker was written in between.
+//! Every transactional batch is verified before it is appended. The transaction could still end
+//! after the verification. The log therefore rejects the batch if a commit or abort marker was
+//! written between the verification and the append.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ use crate::api::topics::internal_topic::check_not_internal;
 use crate::api_error::ApiError;
 use crate::node::Node;
 
-/// The first version that supports `TRANSACTION_ABORTABLE`.
+/// The first Produce version whose clients understand the error `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 11;
 
 /// The first Produce version that adds partitions to a transaction without a separate
@@ -64,7 +65,8 @@ pub(super) async fn add_partitions(
     node.coordinator.transactions().add_for_write(id, producer, partitions).await
 }
 
-/// Returns the header of the first batch, if that is transactional.
+/// Returns the header of the first record batch, or `None` if that batch is malformed or not
+/// transactional.
 pub(super) fn transactional_header(batches: &Bytes) -> Option<BatchHeader> {
     BatchHeader::parse(batches).ok().filter(BatchHeader::is_transactional)
 }
@@ -91,8 +93,11 @@ pub(super) fn options(
     Ok(AppendOptions { now_ms: now_ms(), origin })
 }
 
-/// Rejects a transactional batch from an unknown producer unless it starts at sequence 0. Applies
-/// from Produce version 12, in which each transaction starts at sequence 0.
+/// Rejects a transactional batch with a nonzero first sequence number if the partition has no state
+/// for its producer.
+///
+/// The check applies from Produce version 12, in which each transaction starts at sequence number
+/// 0.
 pub(super) fn check_first_sequence(
     version: i16,
     partition: &Partition,

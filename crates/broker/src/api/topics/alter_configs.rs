@@ -1,4 +1,5 @@
-//! AlterConfigs: replaces a topic's whole configuration. This API predates KIP-339.
+//! AlterConfigs: replaces a topic's whole configuration. The newer IncrementalAlterConfigs API
+//! (KIP-339) changes individual settings instead.
 
 use std::sync::Arc;
 
@@ -62,8 +63,8 @@ pub(crate) fn check_type(kind: i8) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_REQUEST, text))
 }
 
-/// Rejects an empty topic name. An empty name selects cluster-wide defaults for brokers, but has no
-/// meaning for topics.
+/// Rejects an empty topic name. Kafka gives an empty resource name a meaning only for brokers,
+/// where it selects the cluster-wide defaults.
 pub(crate) fn check_given(topic: &str) -> Result<(), ApiError> {
     if topic.is_empty() {
         return Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the topic name is empty"));
@@ -78,7 +79,8 @@ pub(crate) fn value(name: &str, value: Option<&String>) -> Result<String, ApiErr
     value.cloned().ok_or_else(missing)
 }
 
-/// Sets a topic's configuration to the result of `change`. With `only_check`, only validates it.
+/// Replaces a topic's configuration overrides with those that `change` returns. If `only_check` is
+/// true, the new overrides are validated but not applied.
 pub(crate) fn set(
     node: &Node,
     topic: &TopicInfo,
@@ -96,8 +98,8 @@ pub(crate) fn set(
 /// Returns a topic's configuration overrides after an AlterConfigs request replaces them with
 /// `new`.
 ///
-/// Existing `highwater.*` settings (retention holds, owner and flush policy) are kept unless `new`
-/// sets them, because Kafka tools do not know these settings.
+/// Existing `highwater.*` settings, such as `highwater.owner` and `highwater.flush`, are kept
+/// unless `new` sets them. Kafka tools do not know these settings and would otherwise remove them.
 fn replaced(name: &str, current: &TopicConfig, mut new: Overrides) -> Result<Overrides, ApiError> {
     let own = current.overrides().iter().filter(|(name, _)| name.starts_with("highwater."));
     for (name, value) in own {

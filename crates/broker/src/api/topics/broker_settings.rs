@@ -8,7 +8,8 @@ use super::config_source::{BROKER, DEFAULT};
 use crate::config::AutoCreate;
 use crate::node::Node;
 
-/// Returns the name, value and source of every setting.
+/// Returns each broker setting as its Kafka name, its value, and the code that says whether the
+/// value is configured or a default.
 pub(super) fn all(node: &Node) -> Vec<(&'static str, String, i8)> {
     let config = &node.config;
     let limits = &config.limits;

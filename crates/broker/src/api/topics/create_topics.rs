@@ -31,7 +31,8 @@ pub(crate) async fn answer(node: &Arc<Node>, request: CreateTopicsRequest) -> Cr
     CreateTopicsResponse { topics: topics.await, ..Default::default() }
 }
 
-/// Deduplicates the topics. The flag is true for a topic that the request lists more than once.
+/// Removes repeated topic names from a CreateTopics request. Returns each remaining topic with a
+/// flag that is true if its name was repeated.
 fn once(topics: Vec<CreatableTopic>) -> Vec<(CreatableTopic, bool)> {
     let mut places: HashMap<String, usize> = HashMap::new();
     let mut all: Vec<(CreatableTopic, bool)> = Vec::with_capacity(topics.len());

@@ -45,8 +45,11 @@ pub(crate) fn plan(node: &Node, asked: &CreatableTopic) -> Result<Plan, ApiError
     Ok(Plan { name: asked.name.clone(), partitions, config })
 }
 
-/// Rejects a request whose total number of new partitions exceeds the per-topic limit, as Apache
-/// Kafka does. Counts that are invalid on their own are excluded from the total.
+/// Rejects a request that creates more partitions in total than one topic may have, as Apache Kafka
+/// does.
+///
+/// `counts` has the number of new partitions for each topic. A count that is itself out of range is
+/// left out of the total.
 pub(crate) fn check_together(
     node: &Node,
     counts: impl Iterator<Item = i32>,

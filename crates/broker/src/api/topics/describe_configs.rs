@@ -69,8 +69,8 @@ fn settings(
     }
 }
 
-/// Returns the error for a missing topic. An invalid name takes precedence, as in Kafka's
-/// configuration APIs.
+/// Returns the error for a topic that does not exist. If the topic name is invalid, the error
+/// reports the invalid name instead, as Kafka's configuration APIs do.
 pub(crate) fn unknown_topic(name: &str) -> ApiError {
     check_name(name).map_or_else(ApiError::from, |()| ApiError::unknown_topic(name))
 }

@@ -60,7 +60,8 @@ fn alter(node: &Node, asked: &AlterConfigsResource, only_check: bool) -> Result<
     set(node, &topic, |current| changed(asked, current), only_check)
 }
 
-/// Applies all changes and returns the validated overrides.
+/// Applies the requested setting changes to a copy of the topic's overrides, validates the result
+/// and returns it.
 fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overrides, ApiError> {
     let mut overrides = current.overrides().clone();
     for change in &asked.configs {
@@ -72,8 +73,8 @@ fn changed(asked: &AlterConfigsResource, current: &TopicConfig) -> Result<Overri
     Ok(overrides)
 }
 
-/// Applies one change to `overrides`. `current` supplies the effective value of a list that has no
-/// override.
+/// Applies one set, delete, append or subtract operation to `overrides`. If a list setting has no
+/// override yet, append and subtract start from its value in `current`.
 fn apply(
     change: &AlterableConfig,
     overrides: &mut Overrides,

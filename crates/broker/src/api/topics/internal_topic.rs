@@ -1,4 +1,5 @@
-//! The coordinators' state topics. Only the coordinators may create, write or delete them.
+//! Protects `__consumer_offsets` and `__transaction_state`, which store the coordinators' state.
+//! Clients may not create, write to or delete these topics.
 
 use highwater_coordinator::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use highwater_log::{Overrides, TopicConfig};
@@ -22,8 +23,8 @@ pub(crate) fn check_not_internal(topic: &str) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, text))
 }
 
-/// Settings of the state topics that an operator may change. They affect sizes and timing, but not
-/// which state is retained.
+/// The settings that an operator may change on `__consumer_offsets` and `__transaction_state`. They
+/// affect only compression, segment sizes and compaction timing, so no state can be lost.
 const ALTERABLE_SETTINGS: [&str; 8] = [
     "compression.type",
     "delete.retention.ms",

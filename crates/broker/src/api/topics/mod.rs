@@ -1,4 +1,6 @@
-//! Handlers for topics and configurations. They use no other handlers.
+//! Handlers for topics and configurations.
+//!
+//! Dependency rule: this module must not import the other handler modules in `api`.
 
 pub(super) mod alter_configs;
 mod broker_settings;

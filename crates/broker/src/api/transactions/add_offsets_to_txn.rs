@@ -11,7 +11,7 @@ use highwater_protocol::{
 use super::producer_fenced;
 use crate::node::Node;
 
-/// The first version that supports `PRODUCER_FENCED`.
+/// The first AddOffsetsToTxn version whose clients understand the error `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
 pub(crate) async fn answer(

@@ -13,7 +13,7 @@ use super::producer_fenced;
 use crate::auth::transactions::partition_results;
 use crate::node::Node;
 
-/// The first version that supports `PRODUCER_FENCED`.
+/// The first AddPartitionsToTxn version whose clients understand the error `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
 pub(crate) async fn answer(

@@ -6,7 +6,7 @@ use highwater_protocol::{EndTxnRequest, EndTxnResponse};
 use super::producer_fenced;
 use crate::node::Node;
 
-/// The first version that supports `PRODUCER_FENCED`.
+/// The first EndTxn version whose clients understand the error `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 2;
 
 /// The first EndTxn version that increments the producer's epoch when a transaction ends (KIP-890,

@@ -7,7 +7,7 @@ use highwater_protocol::{ErrorCode, InitProducerIdRequest, InitProducerIdRespons
 use super::producer_fenced;
 use crate::node::Node;
 
-/// The first version that supports `PRODUCER_FENCED`.
+/// The first InitProducerId version whose clients understand the error `PRODUCER_FENCED`.
 const FENCED_SINCE: i16 = 4;
 
 /// The wire value for a missing producer id or epoch.

@@ -19,17 +19,19 @@ use crate::node::Node;
 /// The error code of each offset, by topic and partition.
 type Codes = HashMap<(String, i32), ErrorCode>;
 
-/// The first version whose clients handle `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
+/// The first TxnOffsetCommit version whose clients handle the error `COORDINATOR_LOAD_IN_PROGRESS`
+/// (KAFKA-7296).
 const LOADING_SINCE: i16 = 2;
 
-/// The first version that supports `TRANSACTION_ABORTABLE`.
+/// The first TxnOffsetCommit version whose clients understand the error `TRANSACTION_ABORTABLE`.
 const ABORTABLE_SINCE: i16 = 4;
 
 /// The first TxnOffsetCommit version that needs no preceding AddOffsetsToTxn request (KIP-890, part
 /// 2).
 pub(crate) const ADDS_SINCE: i16 = 5;
 
-/// Adds the offsets partition to the transaction, then commits the offsets.
+/// Adds the `__consumer_offsets` partition to the producer's transaction, then commits the offsets
+/// in that transaction.
 pub(crate) async fn add_and_answer(
     node: &Arc<Node>,
     version: i16,
@@ -89,8 +91,8 @@ pub(crate) fn begin(
     }
 }
 
-/// Returns the offsets whose partitions exist. An unknown partition is rejected without affecting
-/// the others.
+/// Returns the offsets to commit, leaving out those whose partitions do not exist. An unknown
+/// partition thus does not prevent the other offsets from being committed.
 fn known(node: &Node, topics: &[TxnOffsetCommitRequestTopic]) -> Vec<OffsetCommitRequestTopic> {
     let of_topic = |topic: &TxnOffsetCommitRequestTopic| OffsetCommitRequestTopic {
         name: topic.name.clone(),
@@ -113,8 +115,10 @@ fn asked(one: &TxnOffsetCommitRequestPartition) -> OffsetCommitRequestPartition 
     }
 }
 
-/// Returns a check that the transaction is still open. It runs immediately before the append, so
-/// that the transaction cannot end in between.
+/// Returns a callback that checks that the producer's transaction is still open.
+///
+/// The group coordinator calls it immediately before appending the offsets, so that they cannot be
+/// written after the transaction's end marker.
 fn still_open(
     node: &Arc<Node>,
     transactional_id: String,

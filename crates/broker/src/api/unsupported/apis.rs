@@ -1,4 +1,5 @@
-//! The APIs of Apache Kafka 4.4 that are not offered, and the formats of their error responses.
+//! The APIs of Apache Kafka 4.4 that the broker does not implement, and the formats of their error
+//! responses.
 
 use super::layout::Step::{
     self, Array, Before, Code, Echo, EchoString, EmptyArray, EmptyString, Entry, ForEach,
@@ -29,8 +30,8 @@ const NO_ACLS: Error = Error {
     name: "SECURITY_DISABLED",
     message: "Highwater has no ACLs; manage permissions with `highwater user`",
 };
-/// The error that Kafka returns when it has no secret key for delegation tokens. The message is
-/// empty, because these responses have no field for it.
+/// The error for delegation token requests. Kafka returns the same code when delegation tokens are
+/// disabled. The message is empty, because the responses have no message field.
 const NO_TOKENS: Error = Error { code: 61, name: "DELEGATION_TOKEN_AUTH_DISABLED", message: "" };
 /// The general error for an unsupported API. Kafka returns the same code for a disabled feature.
 const NO_API: Error =
@@ -42,7 +43,7 @@ const THROTTLE: Step = Zero(4);
 const NULL_STRUCT: Step = Literal(&[0xff]);
 /// Writes the value of an authorized-operations field that means "not computed" (`i32::MIN`).
 const NO_OPERATIONS: Step = Literal(&[0x80, 0, 0, 0]);
-/// The step that reads past an ACL or an ACL filter in a request.
+/// The step that skips an ACL or an ACL filter in a request.
 const ACL: Step =
     Since(0, &[Skip(1), SkipString, Since(1, &[Skip(1)]), SkipString, SkipString, Skip(2)]);
 
@@ -61,7 +62,8 @@ macro_rules! each_value {
     ($($step:expr),*) => { Array(&[ForEachValue(&[Entry(&[$($step),*])])]) };
 }
 
-/// Builds the steps that return the error for each partition in a share group state request.
+/// Builds the steps for the error response to a share group state request, such as
+/// `ReadShareGroupState`. The response repeats the error for each requested partition.
 macro_rules! share_state {
     ($($step:expr),*) => { &[SkipString, each![Echo(16), each![Echo(4), Code, Message $(, $step)*]]] };
 }

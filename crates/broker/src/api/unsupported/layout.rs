@@ -29,11 +29,12 @@ pub(super) enum Step {
     /// Copies the given number of bytes from the request to the response.
     Echo(usize),
     EchoString,
-    /// Reads an array of structures, and runs the steps for each.
+    /// Reads an array of structures from the request, and runs the nested steps for each element.
     ForEach(&'static [Step]),
-    /// Reads an array of plain values, and runs the steps for each.
+    /// Reads an array of primitive values from the request, and runs the nested steps for each
+    /// element.
     ForEachValue(&'static [Step]),
-    /// Writes an array of the entries that the steps produce.
+    /// Writes an array to the response. Each nested `Entry` step that runs adds one element.
     Array(&'static [Step]),
     /// Runs the nested steps to write one element of the enclosing response array.
     Entry(&'static [Step]),

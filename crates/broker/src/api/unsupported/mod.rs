@@ -1,7 +1,7 @@
-//! Error responses for the Kafka APIs that the broker does not offer.
+//! Error responses for the Kafka APIs that the broker does not implement.
 //!
-//! ApiVersions does not list these APIs, but some clients send a request without checking. They
-//! receive an error code in the API's own response format, and their connection stays open.
+//! ApiVersions does not list these APIs, but some clients use them without checking. Such a client
+//! receives an error code in the API's own response format, and its connection stays open.
 
 mod apis;
 mod layout;
@@ -14,7 +14,8 @@ use self::apis::{APIS, Api};
 use super::call::{Reply, RequestError};
 use crate::counters;
 
-/// Returns whether this API and version is answered with an error response.
+/// Returns true if the broker does not implement this API but can build an error response for this
+/// version of it.
 pub(super) fn is_answered(key: i16, version: i16) -> bool {
     find(key, version).is_some()
 }

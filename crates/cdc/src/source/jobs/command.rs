@@ -9,19 +9,20 @@ use crate::snapshot::{self, Request};
 use crate::source::{Name, Result, SourceSettings};
 use crate::task::request::{Arguments, cancellation, invalid};
 
-/// The tables that a signal can name.
+/// A source's list of captured tables, against which the table names and patterns in snapshot
+/// signals are resolved.
 pub trait CapturedTables<N: Name> {
     /// Returns the tables that can be read.
     fn captured(&self) -> Vec<N>;
 
-    /// Returns the names of a table that a signal's patterns are matched against, the most specific
-    /// first.
+    /// Returns the names under which a signal's patterns can match this table, such as with and
+    /// without the database. The most specific name comes first.
     fn pattern_names(&self, name: &N) -> Vec<String> {
         vec![name.plain()]
     }
 
-    /// Returns true if a table that is not yet known would be captured, so that a job may wait
-    /// for it.
+    /// Returns true if the connector would capture a table of this name once it discovers it. A
+    /// snapshot request for such a table is accepted.
     fn may_appear(&self, _name: &N) -> bool {
         false
     }
@@ -48,7 +49,8 @@ enum Kind<N> {
     Nothing,
 }
 
-/// A parsed signal, with the captured tables that it selects. It is the input of `Jobs::apply`.
+/// A parsed signal, such as a snapshot request, with its table patterns resolved to captured
+/// tables. `Jobs::apply` executes it.
 #[derive(Debug)]
 pub struct Command<N> {
     id: String,
@@ -57,7 +59,8 @@ pub struct Command<N> {
 }
 
 impl<N: Name> Command<N> {
-    /// Reads the value of a record of the connector's own signals topic.
+    /// Parses an operator's request, such as for a snapshot, from the value of a record in the
+    /// connector's signals topic.
     pub fn of_request(
         value: &[u8],
         settings: &SourceSettings,
@@ -128,7 +131,8 @@ fn matching<N: Name>(tables: &impl CapturedTables<N>, patterns: &Patterns) -> Ve
     found
 }
 
-/// Returns the tables that a snapshot signal selects. `written` is the text of its patterns.
+/// Returns the tables that match the `patterns` of a snapshot signal, or an error if there are
+/// none. `written` has the patterns as the user wrote them.
 fn selected<N: Name>(
     tables: &impl CapturedTables<N>,
     patterns: &Patterns,
@@ -151,7 +155,8 @@ fn selected<N: Name>(
 }
 
 impl<N: Name, C: Cursor> Jobs<N, C> {
-    /// Applies a signal. A job that is being read may be replaced or cancelled.
+    /// Executes a signal: queues, cancels, pauses or resumes snapshot jobs. A running job may be
+    /// replaced or cancelled.
     pub fn apply(&mut self, Command { id, kind }: Command<N>) {
         match kind {
             Ok(Kind::Snapshot(tables)) => self.request(&id, tables),
@@ -201,18 +206,19 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
 /// The result of [`plan_action`].
 #[derive(Debug)]
 pub enum Plan {
-    /// The action's outcome, or `None` if the action is unknown.
+    /// No further planning is needed. The field is the action's outcome, or `None` if the action's
+    /// name is unknown.
     Done(Option<connector::Outcome>),
     /// A snapshot request. The source must look up the tables that it names, and pass them to
     /// `Arguments::outcome`.
     Snapshot(Arguments),
 }
 
-/// Plans the operator actions `snapshot` and `snapshot-cancel`. `has_state` is true if the stored
-/// offset refers to the state topic.
+/// Plans the operator action `snapshot` or `snapshot-cancel`, without applying it. `has_state` is
+/// true once the connector has stored its table state for the first time.
 ///
 /// # Errors
-/// When the request is invalid, or the task would not read it.
+/// When the request is invalid, or the task would never read it.
 pub fn plan_action(
     settings: &SourceSettings,
     action: &OperatorAction,
@@ -237,10 +243,11 @@ pub fn plan_action(
     Ok(plan)
 }
 
-/// Checks that consumers can merge the requested rows of a table with those that they have.
+/// Rejects a snapshot request that has an SQL condition if the table has no key. Consumers could
+/// not match the rows to those that they have, and would get duplicates.
 ///
 /// # Errors
-/// When the request has a condition and the table has no key.
+/// When the request has a condition and `has_key` is false.
 pub fn check_partial_read(arguments: &Arguments, name: &impl Name, has_key: bool) -> Result<()> {
     if has_key || arguments.condition.is_none() {
         return Ok(());

@@ -5,8 +5,8 @@ use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of queued snapshot jobs for one table. If another arrives, a snapshot of the
-/// whole table replaces them.
+/// The maximum number of queued snapshot jobs for one table. When it is exceeded, the queued jobs
+/// are replaced by one snapshot of the whole table.
 const WAITING_JOBS: usize = 64;
 
 /// The source-specific progress of a snapshot job, such as the last key that was read. Its fields
@@ -20,13 +20,14 @@ pub trait Cursor: Clone + Default + PartialEq + Debug {
         Self::default()
     }
 
-    /// Returns false if the job reads only part of the table even without a condition.
+    /// Returns true if the job reads every row of the table, apart from any SQL condition. A source
+    /// returns false if its cursor limits the job to part of the table.
     fn covers_table(&self) -> bool {
         true
     }
 
-    /// Copies any state that must be preserved from `_replaced`, a queued job that the new job
-    /// supersedes. The default copies nothing.
+    /// Called when this new job replaces the queued job `_replaced`, so that the source can carry
+    /// over state from it. The default does nothing.
     fn inherit(&mut self, _replaced: &Job<Self>) {}
 }
 
@@ -58,13 +59,13 @@ impl<C: Cursor> Job<C> {
         self.condition.is_none() && self.cursor.covers_table()
     }
 
-    /// Returns true if the job was requested and the connector has no reason of its own to run it.
-    /// The failure of such a job does not stop the task.
+    /// Returns true if the job exists only because a user requested it, and the connector does not
+    /// need it for correctness. If such a job fails, the task keeps running.
     pub const fn is_optional(&self) -> bool {
         self.request.is_some() && self.reason.is_none()
     }
 
-    /// Returns the reason that the table would be stale if the job were abandoned now, or `None` if
+    /// Returns the reason to mark the table as stale if this job is abandoned. Returns `None` if
     /// the job has not begun or reads only part of the table.
     fn unfinished(&self) -> Option<String> {
         (self.cursor.has_begun() && self.replaces())
@@ -72,7 +73,7 @@ impl<C: Cursor> Job<C> {
     }
 }
 
-/// The way in which a table's last job ended.
+/// The final status of a table's last snapshot job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
@@ -83,11 +84,13 @@ pub enum Ending {
     Cancelled,
     /// The table could not be read.
     Failed,
-    /// The table changed without row events, and no job was started.
+    /// No snapshot ran, although the table changed without row events. Consumers' rows may be out
+    /// of date.
     Stale,
 }
 
-/// The result of a table's last job, or the reason that the table needs one.
+/// The result of a table's last snapshot job, or a note that the table is stale and needs a
+/// snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Outcome {
@@ -97,16 +100,18 @@ pub struct Outcome {
     pub rows: u64,
     /// The id of the job's request.
     pub request: Option<String>,
-    /// The error if the job failed. Otherwise, the reason that the connector started the job or
-    /// marked the table stale.
+    /// The error message if the snapshot job failed. Otherwise, the reason that the connector
+    /// started the job by itself or marked the table as stale.
     pub reason: Option<String>,
-    /// The reason that the table is still stale after the job, if it is.
+    /// The reason that consumers' rows of the table may still be out of date after the job. `None`
+    /// if they are up to date.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stale: Option<String>,
 }
 
 impl Outcome {
-    /// Returns the reason that the table is stale, or `None` if it is not.
+    /// Returns the reason that consumers' rows of the table may be out of date, or `None` if they
+    /// are up to date.
     pub fn stale_reason(&self) -> Option<&String> {
         self.stale.as_ref().or(self.reason.as_ref().filter(|_| self.state == Ending::Stale))
     }
@@ -122,7 +127,8 @@ pub struct TableJobs<C> {
 }
 
 impl<C: Cursor> TableJobs<C> {
-    /// Adds a job; see [`Jobs::queue`](super::Jobs::queue).
+    /// Adds a snapshot job to the table's queue, where it may replace other jobs. See
+    /// [`Jobs::queue`](super::Jobs::queue) for the rules.
     pub fn queue(&mut self, mut job: Job<C>) {
         if job.is_first {
             self.jobs.retain(|waiting| !waiting.is_first);
@@ -173,8 +179,8 @@ impl<C: Cursor> TableJobs<C> {
         Some(job)
     }
 
-    /// Returns the reason that the table is stale, or `None` if it is not or a queued job will read
-    /// all of it again.
+    /// Returns the reason that consumers' rows of the table may be out of date. Returns `None` if
+    /// they are up to date, or if a snapshot of the whole table is already queued.
     pub fn stale_reason(&self) -> Option<&String> {
         self.last.as_ref()?.stale_reason().filter(|_| !self.jobs.iter().any(Job::replaces))
     }

@@ -24,10 +24,12 @@ struct Place<N> {
     name: N,
 }
 
-/// The snapshot jobs of all tables. `C` is the source's own progress within a job.
+/// The queue of snapshot jobs for all of a source's tables. `N` is the table name type, and `C` is
+/// the source-specific progress of a job.
 ///
-/// The owner stores the tables that [`Self::take_changed`] returns together with
-/// [`Self::is_paused`], and passes [`Self::take_notifications`] to the output.
+/// The caller must persist [`Self::is_paused`] and the jobs of the tables that
+/// [`Self::take_changed`] returns. It must also write the notifications that
+/// [`Self::take_notifications`] returns.
 #[derive(Clone, Debug)]
 pub struct Jobs<N, C> {
     /// Whether a signal has paused the jobs. A table's first snapshot runs regardless.
@@ -36,7 +38,8 @@ pub struct Jobs<N, C> {
     queue: BTreeSet<Place<N>>,
     stale: BTreeSet<N>,
     changed: BTreeSet<N>,
-    /// The notifications that are not yet written. `None` if no channel is enabled.
+    /// Snapshot progress notifications that are not yet written. `None` if notifications are
+    /// disabled.
     notifications: Option<Vec<Notification>>,
 }
 
@@ -88,8 +91,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.change_table(name, std::mem::take)
     }
 
-    /// Replaces a table's jobs and last outcome, for example with those loaded from the state topic
-    /// or those kept under its former name.
+    /// Replaces a table's snapshot jobs and last outcome, for example when they are loaded at
+    /// startup or the table is renamed.
     pub fn set(&mut self, name: &N, snapshots: TableJobs<C>) {
         self.change_table(name, |table| *table = snapshots);
     }
@@ -126,17 +129,19 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
 
     /// Queues a snapshot job for a table.
     ///
-    /// The table's first snapshot goes to the front of its queue. Any other job that reads the
-    /// whole table replaces the table's jobs, even a running one, but never its first snapshot. A
-    /// job without a request is dropped if a waiting job already covers it.
+    /// An initial snapshot goes to the front of the table's queue. Any other job that reads the
+    /// whole table replaces all of the table's jobs, even a running one, except an initial
+    /// snapshot. A job that the connector started by itself is dropped if a waiting job will read
+    /// the same rows.
     pub fn queue(&mut self, name: &N, job: Job<C>) {
         self.change_table(name, |table| table.queue(job));
     }
 
-    /// Ends a table's current snapshot job. `failure` is the error for `Ending::Failed`.
+    /// Ends a table's current snapshot job with the status `ending`. `failure` is the error message
+    /// if the job failed.
     ///
-    /// An incomplete job leaves the table stale if it had started to read the whole table, or if it
-    /// was meant to repair the table.
+    /// A job that did not complete leaves the table marked as stale in two cases: it had started to
+    /// read the whole table, or the connector had queued it to bring the table up to date.
     pub fn end(&mut self, name: &N, ending: Ending, failure: Option<String>) {
         let tables = self.job(name).map(|job| self.collections(job)).unwrap_or_default();
         let Some(job) = self.change_table(name, |table| table.end(0, ending, failure)) else {
@@ -157,7 +162,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         }
     }
 
-    /// Cancels a table's jobs, except a first snapshot.
+    /// Cancels a table's snapshot jobs. Its initial snapshot cannot be cancelled and is kept.
     pub fn cancel(&mut self, name: &N) {
         self.change_table(name, |table| {
             let kept = usize::from(table.jobs.front().is_some_and(|job| job.is_first));
@@ -182,10 +187,11 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.stale.iter().filter_map(stale).collect()
     }
 
-    /// Returns the `source.snapshot` value for row number `row` of `job`, counted from 1.
+    /// Returns the value of the `source.snapshot` field for the `row`-th row of a snapshot job,
+    /// counting from 1.
     ///
-    /// Pass `last` only for the table's last row. It must be `Last` if no later table has rows, and
-    /// otherwise `LastOfTable`.
+    /// `last` must be `None` except for the table's last row. For that row, pass `Last` if no later
+    /// table has rows, and `LastOfTable` otherwise.
     #[inline]
     pub fn row_mark(&self, job: &Job<C>, row: u64, last: Option<SnapshotMark>) -> SnapshotMark {
         let has_no_rows = |table: &TableJobs<C>| table.last.is_none();
@@ -198,8 +204,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         }
     }
 
-    /// Returns true if any table's jobs or outcome must be stored, or notifications must be
-    /// written.
+    /// Returns true if any snapshot job has changed since it was stored, or a notification is
+    /// waiting to be written.
     #[inline]
     pub fn has_changes(&self) -> bool {
         !self.changed.is_empty() || self.notifications.as_ref().is_some_and(|all| !all.is_empty())
@@ -215,7 +221,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.notifications.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Adds one of Debezium's notifications. `request` is `None` for the first snapshot.
+    /// Queues a Debezium notification about snapshot progress, if notifications are enabled.
+    /// `request` is the id of the snapshot request, or `None` for the initial snapshot.
     pub fn notify(
         &mut self,
         request: Option<&str>,
@@ -228,7 +235,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         }
     }
 
-    /// Adds the notification that `table`, one of the comma-separated `tables`, was read.
+    /// Queues the `TABLE_SCAN_COMPLETED` notification for `table`. `tables` is the comma-separated
+    /// list of tables in the same snapshot.
     pub fn notify_scanned(
         &mut self,
         request: Option<&str>,
@@ -246,7 +254,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
         self.notify(request, "TABLE_SCAN_COMPLETED", &data);
     }
 
-    /// Adds the notification that a chunk of a table was delivered, if its job was requested.
+    /// Queues an `IN_PROGRESS` notification for the table's snapshot. Does nothing unless a user
+    /// requested the snapshot.
     pub fn notify_progress(&mut self, name: &N) {
         let Some(job) = self.job(name).filter(|job| job.request.is_some()) else { return };
         let (request, tables) = (job.request.clone(), self.collections(job));

@@ -1,4 +1,4 @@
-//! The report `snapshot`, which `highwater snapshot --status` and `--wait` read.
+//! The snapshot status report, which `highwater snapshot --status` and `--wait` read.
 
 use highwater_connector::{OwnRecord, SideTopics};
 use serde::Serialize;
@@ -19,8 +19,8 @@ pub struct TableReport {
     /// The number of rows delivered, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rows: Option<String>,
-    /// The error if the job failed. Otherwise, the reason that the connector started the job or
-    /// marked the table stale.
+    /// The error message if the snapshot failed. Otherwise, the reason that the connector started
+    /// the snapshot by itself or marked the table as stale.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// The id of the request.
@@ -29,7 +29,8 @@ pub struct TableReport {
 }
 
 impl<C: Cursor> TableJobs<C> {
-    /// Reports the table's current job, or else the outcome of its last one.
+    /// Returns the status of the table's current snapshot job, or of its last job if none is
+    /// queued. Returns `None` if there is neither.
     pub fn report(&self, name: &impl Name) -> Option<TableReport> {
         let table = name.to_string();
         if let Some(job) = self.jobs.front() {
@@ -62,10 +63,11 @@ impl<C: Cursor> TableJobs<C> {
     }
 }
 
-/// Returns the ids of the requests in the signals topic from the offset `next` on.
+/// Returns the ids of the requests that the task has not yet processed, which are those at or after
+/// the offset `next` in the signals topic.
 ///
 /// # Errors
-/// When the log cannot be read.
+/// When the topic cannot be read.
 pub async fn pending_requests(
     settings: &SourceSettings,
     next: i64,

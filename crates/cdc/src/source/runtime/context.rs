@@ -22,23 +22,26 @@ use crate::task::vanished::Search;
 use crate::task::{Background, Signals, topic_end};
 use crate::{SnapshotMark, SourceFields};
 
-/// The size in bytes, and the number of records, at which a batch is passed to the worker.
+/// The size in bytes at which buffered records are passed to the worker. `BATCH_RECORDS` is the
+/// corresponding limit on their number.
 const BATCH_BYTES: usize = 512 << 10;
 const BATCH_RECORDS: usize = 4_096;
 
-/// A signal topic that the task follows.
+/// A topic from which the task reads signals, such as snapshot requests.
 pub(super) struct SignalTopic {
     pub(super) name: String,
-    /// Whether it is the connector's own topic, and not Debezium's.
+    /// True for Highwater's own signals topic, and false for the Debezium-compatible one
+    /// (`signal.kafka.topic`).
     pub(super) is_own: bool,
     pub(super) signals: Signals,
 }
 
-/// The output, state and offset of a running source, and its links to the worker.
+/// The database-independent state of a running source: its buffered records, offset, table state,
+/// snapshot jobs and channel to the worker.
 pub struct Context<S: DatabaseSource> {
     /// The source's settings.
     pub settings: Arc<S::Settings>,
-    /// The position after the newest record.
+    /// The source offset from which to resume after the newest record in `output`.
     pub offset: S::Offset,
     /// The records that are not yet passed to the worker.
     pub output: Output,
@@ -48,13 +51,13 @@ pub struct Context<S: DatabaseSource> {
     pub jobs: Jobs<S::Name, S::Cursor>,
     /// The warnings in the status.
     pub warnings: Warnings,
-    /// The task's access to the log.
+    /// The handle through which the task reads its topics and stores its offset.
     pub store: Arc<dyn TaskStore>,
     pub(super) links: Links,
     pub(super) signal_topics: Vec<SignalTopic>,
     pub(super) next_tick: Instant,
     pub(super) next_heartbeat: Instant,
-    /// The last offset that was passed to the worker between two transactions.
+    /// The most recent offset passed to the worker. It is updated only between transactions.
     sent: S::Offset,
 }
 
@@ -92,10 +95,11 @@ impl<S: DatabaseSource> Context<S> {
         (*self.settings).as_ref()
     }
 
-    /// Continues at a stored offset: loads the state that it covers, and follows the signal topics.
+    /// Resumes from a stored offset: loads the table state and snapshot jobs as of that offset, and
+    /// starts reading the signal topics.
     ///
     /// # Errors
-    /// When the log cannot be read, or with the dialect's `offset_code` if state is missing.
+    /// When a topic cannot be read, or the state topic lacks records that the offset depends on.
     pub async fn resume(&mut self, offset: S::Offset) -> Result<()> {
         let (topic, mark) = (state_topic(&self.shared().scope), offset.state());
         (self.sent, self.offset) = (offset.clone(), offset);
@@ -114,11 +118,14 @@ impl<S: DatabaseSource> Context<S> {
         self.follow_signals().await
     }
 
-    /// Stores `offset` as the starting point and resumes from it. It is stored at once, so that a
-    /// restart cannot begin later. If `replaces_stored` is true, a new generation begins.
+    /// Starts the source at `offset`. The offset is stored immediately, so that a restart cannot
+    /// begin at a later position and miss changes.
+    ///
+    /// Set `replaces_stored` if an earlier stored offset is being abandoned. A new source
+    /// generation then begins.
     ///
     /// # Errors
-    /// As [`Self::resume`], and when the offset cannot be stored.
+    /// When the offset cannot be stored, or [`Self::resume`] fails.
     pub async fn begin(&mut self, offset: S::Offset, replaces_stored: bool) -> Result<()> {
         self.offset = offset.clone();
         if replaces_stored {
@@ -129,7 +136,10 @@ impl<S: DatabaseSource> Context<S> {
         self.resume(offset).await
     }
 
-    /// Stores the offset under a new generation (rule P4). Only `open` may call this.
+    /// Begins a new source generation and stores the current offset in it, so that consumers do not
+    /// compare new positions with earlier ones (rule P4).
+    ///
+    /// Only `DatabaseSource::open` may call this.
     ///
     /// # Errors
     /// When the offset cannot be stored.
@@ -170,18 +180,22 @@ impl<S: DatabaseSource> Context<S> {
         self.state.has_changes(&self.jobs)
     }
 
-    /// Appends a state topic record for each change to the state and snapshot jobs, and updates
-    /// `self.offset` to include those records.
+    /// Appends the unsaved changes of the table state and snapshot jobs to the output, as records
+    /// for the state topic.
     ///
-    /// A restart loads the changes only after that offset has been stored.
+    /// It updates `self.offset` to refer to those records. A restart sees the changes only after
+    /// that offset has been stored.
     pub fn save_state(&mut self) {
         if self.has_changes() {
             self.save_state_at(&self.position());
         }
     }
 
-    /// Appends state topic records as [`Self::save_state`] does, but gives them the restart
-    /// position `before` instead of the current offset.
+    /// Appends the unsaved changes of the table state and snapshot jobs to the output, as records
+    /// for the state topic.
+    ///
+    /// Unlike in [`Self::save_state`], the records carry `before` as their restart position,
+    /// instead of the current offset.
     pub fn save_state_at(&mut self, before: &Arc<dyn Position>) {
         if self.has_changes() {
             let stored = self.links.shared.stored.load(Ordering::Relaxed);
@@ -190,8 +204,8 @@ impl<S: DatabaseSource> Context<S> {
         }
     }
 
-    /// Sets the position of the newest record in the output to `self.offset`, which must cover all
-    /// records so far.
+    /// Attaches the current offset to the last buffered record, so that a restart resumes after it.
+    /// `self.offset` must already be past all buffered records.
     pub fn end_batch(&mut self) {
         let is_between = !self.offset.is_inside_transaction();
         if let Some(last) = self.output.records.last_mut() {
@@ -205,8 +219,10 @@ impl<S: DatabaseSource> Context<S> {
         self.output.bytes >= BATCH_BYTES || self.output.records.len() >= BATCH_RECORDS
     }
 
-    /// Passes all records to the worker. Outside a transaction, it also passes `self.offset`, which
-    /// must cover those records. Nothing is lost if this call is cancelled.
+    /// Passes all buffered records to the worker. Nothing is lost if this call is cancelled.
+    ///
+    /// Between transactions, it also passes `self.offset`, which must already be past those
+    /// records.
     ///
     /// # Errors
     /// When the task was stopped.
@@ -278,11 +294,14 @@ impl<S: DatabaseSource> Context<S> {
         Ok(stored)
     }
 
-    /// Writes a tombstone for each key in a table's topic that its snapshot did not deliver (rule
-    /// R7). `began` is the position of the snapshot's first record, which must be of this generation.
+    /// After a snapshot of `table`, writes a tombstone for each key that is in the table's topic
+    /// but was not in the snapshot (rule R7).
+    ///
+    /// `began` is the position of the snapshot's first record. It must belong to the current source
+    /// generation.
     ///
     /// # Errors
-    /// When the log cannot be read, or the task was stopped.
+    /// When the topic cannot be read, or the task was stopped.
     pub async fn write_tombstones(
         &mut self,
         table: &TableSchema,
@@ -335,8 +354,10 @@ impl<S: DatabaseSource> Context<S> {
         self.links.shared.status.send_modify(|status| status.activity = activity);
     }
 
-    /// Returns a function that replaces the value of a fact in the task's status. Background work
-    /// can call it while the source's loop is waiting. A fact that the status lacks is not added.
+    /// Returns a function that updates the value called `name` in the task's status.
+    ///
+    /// Background work can call it while the source's loop is waiting. It does nothing if the
+    /// status has no value of that name.
     pub fn fact_updater(&self, name: &'static str) -> impl Fn(String) + Send + use<S> {
         let shared = Arc::clone(&self.links.shared);
         move |value| {

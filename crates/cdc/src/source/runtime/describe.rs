@@ -1,4 +1,4 @@
-//! Describes a table whose catalog gives every column a permanent id.
+//! Builds and stores table schemas for databases whose catalog gives every column a permanent id.
 
 use highwater_connector::{Column, TableIdentity};
 
@@ -52,10 +52,11 @@ pub struct Described {
 }
 
 impl<S: DatabaseSource> Context<S> {
-    /// Applies the column rules to a table, and appends its description if that is new.
+    /// Builds a table's record schema with column exclusions and masks applied. If this table
+    /// version is new, also appends its description for the schema topic.
     ///
     /// # Errors
-    /// When the table cannot have a topic.
+    /// When the table's topic name is invalid or belongs to another table.
     pub fn describe(&mut self, name: &S::Name, table: CatalogTable<'_>) -> Result<Described> {
         let (qualified, plain) = (name.to_string(), name.plain());
         let Followed { rules, hidden, warnings, revealed } = self.follow_rules(name, &table);
@@ -119,8 +120,10 @@ impl<S: DatabaseSource> Context<S> {
         self.shared().options.columns.follow(&self.output.history, &seen, (table.since, 0))
     }
 
-    /// Queues a snapshot of a table, or reports it as stale, when the `revealed` columns are no
-    /// longer hidden. Consumers lack their values in existing rows.
+    /// Queues a snapshot of a table whose `revealed` columns are no longer excluded or masked,
+    /// because consumers lack their values in existing rows.
+    ///
+    /// If automatic snapshots are disabled, it marks the table as stale instead.
     fn repair_revealed(&mut self, name: &S::Name, revealed: &[String]) {
         if revealed.is_empty() {
             return;

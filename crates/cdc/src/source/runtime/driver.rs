@@ -1,4 +1,5 @@
-//! The loop of a running source: changes, snapshot chunks, signals, heartbeats and barriers.
+//! The main loop of a running source, which reads changes and snapshot chunks, and handles signals,
+//! heartbeats and catch-up requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,17 +14,18 @@ use crate::debezium::Signal;
 use crate::source::{Command, Result, Status};
 use crate::task::topic_end;
 
-/// The interval at which signals, heartbeats and the status are checked, and the longest wait for
-/// changes.
+/// The interval at which the main loop handles signals, heartbeats and the status. It also limits
+/// each wait for new changes.
 const TICK: Duration = Duration::from_millis(50);
 
 /// A pending request to deliver every change that the database committed before the request was
 /// made.
 struct Barrier<E> {
-    /// The number of the request within this run.
+    /// The request's sequence number, counted since the task started.
     number: u64,
     log_end: E,
-    /// The offset after the last record of each signal topic.
+    /// The end offset of each signal topic when the request was picked up. All earlier signals must
+    /// be applied before it completes.
     signal_ends: Vec<i64>,
 }
 
@@ -76,11 +78,11 @@ pub(super) fn is_complete<S: DatabaseSource>(context: &Context<S>) -> bool {
     !context.shared().snapshot.streams() && context.jobs.is_idle()
 }
 
-/// Runs the periodic work if its interval has elapsed: signals, a checkpoint, the heartbeat and the
-/// status.
+/// Runs the source's periodic work if its interval has elapsed. It applies signals, saves changed
+/// state, writes a heartbeat and publishes the status.
 ///
-/// A signal may replace or cancel a snapshot job. During a long operation, a source should call
-/// this whenever its offset covers all its records.
+/// During a long operation, a source should call this whenever its offset is past all buffered
+/// records. A signal may replace or cancel the running snapshot job.
 ///
 /// # Errors
 /// When the task was stopped, or the source fails.

@@ -23,7 +23,7 @@ pub struct Header<H> {
     /// Whether a signal has paused the snapshot jobs.
     #[serde(default)]
     pub is_paused: bool,
-    /// The source's own fields.
+    /// The source-specific fields.
     #[serde(flatten)]
     pub own: H,
 }
@@ -31,7 +31,7 @@ pub struct Header<H> {
 /// The key of one entry in a source's stored state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum EntryId<N> {
-    /// The [`Header`].
+    /// Identifies the entry for the state that is not specific to a table, the [`Header`].
     Header,
     /// The state of a table.
     Table(N),
@@ -42,10 +42,10 @@ pub enum EntryId<N> {
 /// A source's format for entries in the state topic, with conversions to and from its state in
 /// memory.
 pub trait StateEntry<S: DatabaseSource>: journal::Entry<Id = EntryId<S::Name>> {
-    /// Applies a stored entry.
+    /// Loads this stored entry into the in-memory `state` or `jobs`.
     fn restore(self, state: &mut State<S>, jobs: &mut JobsOf<S>);
 
-    /// Returns the entry that stores the present value of `id`.
+    /// Builds the entry to store for `id` from the in-memory `state` and `jobs`.
     fn current(id: EntryId<S::Name>, state: &State<S>, jobs: &JobsOf<S>) -> Self;
 
     /// Returns the id of the entry that stores a table's snapshot jobs.
@@ -107,8 +107,11 @@ where
     }
 }
 
-/// The state of all tables. A change takes effect in memory at once, and is durable when a stored
-/// offset covers the records of [`Context::save_state`](super::Context::save_state).
+/// A source's persistent state for all of its tables.
+///
+/// A change takes effect in memory at once. It becomes durable after
+/// [`Context::save_state`](super::Context::save_state) has written it and the resulting offset has
+/// been stored.
 pub struct State<S: DatabaseSource> {
     header: Header<S::Header>,
     tables: BTreeMap<S::Name, S::TableState>,
@@ -117,7 +120,8 @@ pub struct State<S: DatabaseSource> {
 }
 
 impl<S: DatabaseSource> State<S> {
-    /// Loads the state and the jobs from the entries that `mark` covers.
+    /// Rebuilds the table state and snapshot jobs from the state topic's `records`. Records after
+    /// `mark`, the point saved in the stored offset, are ignored.
     pub fn load(
         settings: &SourceSettings,
         records: StoredRecords<S::Entry>,
@@ -138,7 +142,8 @@ impl<S: DatabaseSource> State<S> {
         (state, jobs)
     }
 
-    /// Returns the `Mark` that an offset must store to cover all state topic records so far.
+    /// Returns the current end of the state topic. The source saves it in its offset, so that a
+    /// restart loads all state written so far.
     pub fn mark(&self) -> Mark {
         self.journal.mark()
     }
@@ -182,8 +187,9 @@ impl<S: DatabaseSource> State<S> {
         !self.changed.is_empty() || jobs.has_changes() || jobs.is_paused != self.header.is_paused
     }
 
-    /// Appends a state topic record for each changed entry. `stored` is the sequence number of the
-    /// last state record that the stored offset covers.
+    /// Appends a state topic record for each changed entry, and tombstones for obsolete records.
+    ///
+    /// `stored` is the sequence number of the last state record that a restart would load.
     pub(super) fn save(
         &mut self,
         jobs: &mut JobsOf<S>,

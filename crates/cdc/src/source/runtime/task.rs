@@ -31,8 +31,8 @@ pub(super) enum Message {
         offset: SourceOffset,
         done: oneshot::Sender<()>,
     },
-    /// The barrier with this number is passed: every change committed before it was requested has
-    /// been sent.
+    /// Reports that the catch-up request (barrier) with this number is complete: every change
+    /// committed before the request has been sent.
     Passed(u64),
     /// The snapshot of `snapshot.mode=initial_only` is complete, and no message follows.
     Complete,
@@ -42,7 +42,8 @@ pub(super) enum Message {
 /// The values shared between the task and the source's background loop.
 pub(super) struct Shared {
     pub(super) status: watch::Sender<Status>,
-    /// The sequence number of the last state topic record that the stored offset covers.
+    /// The sequence number of the last state topic record that a restart from the stored offset
+    /// would load.
     pub(super) stored: AtomicU64,
     /// The number of barriers requested so far. A barrier is a request to deliver everything
     /// committed before it.
@@ -66,7 +67,8 @@ enum Phase {
     Complete,
 }
 
-/// One run of a [`DatabaseSource`].
+/// The source task that the worker polls. It runs a [`DatabaseSource`] in the background and
+/// returns its records.
 pub(super) struct DatabaseTask<S: DatabaseSource> {
     settings: Arc<S::Settings>,
     shared: Arc<Shared>,
@@ -157,8 +159,8 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
         Ok(Vec::new())
     }
 
-    /// Records which state topic records the stored offset covers, so that the records they
-    /// supersede can be deleted. Nothing is confirmed to the database.
+    /// Notes that the worker has stored `position`, so that state topic records that are obsolete
+    /// as of that position can be deleted. The database is not contacted.
     async fn committed(&mut self, position: &dyn Position) -> Result<()> {
         let offset = S::Offset::parse(&position.offset()).ok().flatten();
         if let Some(mark) = offset.as_ref().and_then(StoredOffset::state) {

@@ -21,36 +21,41 @@ use crate::task::request::Arguments;
 
 type Properties = BTreeMap<String, String>;
 
-/// The point from which a restart continues. The default value precedes the first start.
+/// A source's offset: the position from which it resumes after a restart. The default value means
+/// that the source has never started.
 pub trait StoredOffset: Position + Clone + PartialEq + Default + 'static {
-    /// Parses a stored offset. Returns `None` if it makes the connector start over.
+    /// Parses a stored offset. Returns `None` if the offset means that the connector must start
+    /// again from the beginning.
     ///
     /// # Errors
     /// The reason that the offset is invalid.
     fn parse(stored: &SourceOffset) -> Result<Option<Self>, String>;
 
-    /// Returns the `Mark` that identifies the state topic records that this offset covers, or
-    /// `None` if none were written.
+    /// Returns the point in the state topic up to which a restart from this offset loads state.
+    /// Returns `None` if no state was written yet.
     fn state(&self) -> Option<Mark>;
 
-    /// Makes the offset cover the records of the state topic up to `mark`.
+    /// Saves `mark` in this offset, so that a restart loads the state topic up to that point.
     fn set_state(&mut self, mark: Mark);
 
-    /// Returns true if only part of a transaction is delivered.
+    /// Returns true if this offset is in the middle of a transaction, of which only some changes
+    /// have been delivered.
     fn is_inside_transaction(&self) -> bool;
 
-    /// Returns the offset before a partly delivered transaction, or `None` if there is none.
+    /// If `stored` is in the middle of a transaction, returns the offset just before that
+    /// transaction. Otherwise returns `None`.
     fn before_open_transaction(stored: &SourceOffset) -> Option<SourceOffset>;
 
-    /// Returns the position as an operator writes it.
+    /// Returns the offset's log position in the notation that operators use in commands.
     fn position_text(&self) -> String;
 
-    /// Describes the offset in sentences.
+    /// Returns sentences that explain the offset to an operator.
     fn explain(&self) -> Vec<String> {
         vec![format!("A restart continues at {}.", self.position_text())]
     }
 
-    /// Orders two offsets by how much is delivered. Returns `None` if they cannot be compared.
+    /// Compares two offsets. The one that is further ahead in the database's log is greater.
+    /// Returns `None` if they cannot be compared.
     fn compare(&self, other: &Self) -> Option<Ordering>;
 }
 
@@ -85,12 +90,14 @@ pub trait DatabasePlugin: Sized + 'static {
     /// When a value is invalid or conflicts with another.
     fn settings(config: &Config) -> Result<Self::Settings>;
 
-    /// Returns the problems that belong to one key.
+    /// Validates individual configuration keys, and returns each problem with the key that it
+    /// concerns.
     fn problems(_config: &Config) -> Vec<Problem> {
         Vec::new()
     }
 
-    /// Returns a fingerprint of the settings that decide which events a transaction has.
+    /// Returns a fingerprint of the settings that affect which change events a transaction
+    /// produces, such as table filters.
     fn fingerprint(config: &Config) -> String;
 
     /// Returns the record format; see [`Output::format`](crate::source::Output::format).
@@ -116,8 +123,8 @@ pub trait DatabasePlugin: Sized + 'static {
         Ok(Vec::new())
     }
 
-    /// Checks an operator's change to the stored offset (rule P8). The default accepts only its
-    /// removal, after which the connector starts over.
+    /// Decides whether to accept an operator's change to the stored offset (rule P8). By default,
+    /// only deleting the offset is accepted, which makes the connector start over.
     ///
     /// # Errors
     /// When the database cannot be queried.
@@ -134,10 +141,11 @@ pub trait DatabasePlugin: Sized + 'static {
         })
     }
 
-    /// Plans a move of the stored offset. The default accepts only whole offsets.
+    /// Plans an operator's request to move the stored offset to `target`. The default
+    /// implementation rejects a target given as a time or as a log position alone.
     ///
     /// # Errors
-    /// When the target is invalid or refused, or the database cannot be queried.
+    /// When the target is invalid or rejected, or the database cannot be queried.
     async fn plan_move(
         settings: Self::Settings,
         current: Option<&SourceOffset>,
@@ -177,7 +185,8 @@ pub trait DatabasePlugin: Sized + 'static {
         vec![properties.clone()]
     }
 
-    /// Returns one configuration for each partition of a task that reads several.
+    /// For a task that reads several source partitions, returns one configuration for each
+    /// partition. The default returns none.
     fn readers(_properties: &Properties, _config: &Config) -> Vec<Properties> {
         Vec::new()
     }
@@ -188,12 +197,12 @@ pub trait DatabasePlugin: Sized + 'static {
     }
 }
 
-/// A running reader of one database. It owns a [`Context`], which has everything that is the same
-/// for all databases.
+/// A running reader of one database's changes. It owns a [`Context`], which holds the
+/// database-independent state.
 ///
-/// The loop calls [`Self::read_changes`], then [`Self::read_chunk`] if a snapshot job is due, and
-/// then [`tick`](super::tick). Each call appends records to the context's output, and advances the
-/// context's offset past them.
+/// The main loop calls [`Self::read_changes`], then [`Self::read_chunk`] if a snapshot job can run,
+/// and then [`tick`](super::tick). Each call appends records to the context's output, and advances
+/// the context's offset past them.
 #[async_trait]
 pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// The progress of a snapshot job.
@@ -202,7 +211,8 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     type TableState: Clone + PartialEq + Send;
     /// The source's stored state that belongs to no table, or `()`.
     type Header: Clone + Default + Send;
-    /// The stored form of the state. A new source uses [`Entry`](super::Entry).
+    /// The format of the source's entries in the state topic. A new source should use
+    /// [`Entry`](super::Entry).
     type Entry: StateEntry<Self> + Send;
     /// A position at the end of the database's change log, as `log_end` returns it.
     type LogEnd: Send + Sync;
@@ -217,8 +227,10 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
         false
     }
 
-    /// Connects, calls [`Context::resume`] or [`Context::begin`], lists the tables, and queues
-    /// their first snapshots.
+    /// Connects to the database and prepares to read.
+    ///
+    /// An implementation must call [`Context::resume`] or [`Context::begin`], list the captured
+    /// tables, and queue their initial snapshots.
     ///
     /// # Errors
     /// When the database cannot be opened, or cannot resume at the offset.
@@ -238,11 +250,13 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
         self.context().jobs.runnable().next().map(|(name, _)| name.clone())
     }
 
-    /// Takes the next step of a table's current job, and ends the job after the last step. Returns
-    /// false if the job made no progress, so that the loop pauses.
+    /// Performs the next step of a table's snapshot job, such as reading one chunk, and ends the
+    /// job after its last step.
+    ///
+    /// Returns false if no progress was made, in which case the main loop pauses.
     ///
     /// # Errors
-    /// When a job that the connector needs has failed, or a row cannot be delivered.
+    /// When a snapshot that the connector requires has failed, or a row cannot be delivered.
     async fn read_chunk(&mut self, table: &Self::Name) -> Result<bool>;
 
     /// Returns a position after everything that the database has committed so far. The runtime
@@ -252,8 +266,11 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// When the database cannot be queried.
     async fn log_end(&mut self) -> Result<Self::LogEnd>;
 
-    /// Returns true once every change up to `end` is delivered, and a catalog check that began
-    /// after [`Self::log_end`] has queued the snapshots that it found necessary.
+    /// Returns true once the source has caught up with the log position `end`.
+    ///
+    /// Every change up to `end` must have been delivered. In addition, the source must have checked
+    /// the catalog after the call to [`Self::log_end`], and queued any snapshots that the check
+    /// showed to be necessary.
     ///
     /// # Errors
     /// When the database cannot be queried.
@@ -263,7 +280,8 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// This method may update the context's warnings.
     fn status(&mut self) -> Status;
 
-    /// Returns the reason that a table's job makes no progress, as the end of a sentence.
+    /// Returns the reason that a table's snapshot is blocked, as a phrase to append to the status
+    /// message. Returns `None` if it is not blocked.
     fn snapshot_obstacle(&self, _table: &Self::Name) -> Option<String> {
         None
     }
@@ -284,7 +302,8 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
         self.context().jobs.apply(command);
     }
 
-    /// Returns this task's table descriptions, given all those in the schema topic.
+    /// Selects the table descriptions that belong to this task from all those `stored` in the
+    /// schema topic. The default keeps all of them.
     fn own_descriptions(
         _settings: &Self::Settings,
         stored: Vec<TableDescription>,

@@ -6,11 +6,11 @@ use super::member::{Caller, Member, Ticket};
 use super::{Group, GroupState, Purpose, Step, Store};
 use crate::group::settings::GroupSettings;
 
-/// Maximum time that a new member waits for its first generation, because its client may be gone
-/// (KAFKA-7610).
+/// Maximum time that a new member's first JoinGroup request may wait before the member is removed.
+/// Without this limit, members whose clients have disconnected would accumulate (KAFKA-7610).
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 300_000;
 
-/// A JoinGroup request, with the capabilities of its version.
+/// A JoinGroup request, its sender, and the protocol features that its API version supports.
 #[derive(Debug)]
 pub(crate) struct Join {
     pub(crate) request: JoinGroupRequest,
@@ -18,9 +18,11 @@ pub(crate) struct Join {
     pub(crate) ticket: Ticket,
     /// The member id to assign if the request has none.
     pub(crate) fresh_id: String,
-    /// Whether a new member must rejoin with its assigned id (KIP-394).
+    /// Whether a new member first receives only a member id, and must then send JoinGroup again
+    /// with that id (KIP-394).
     pub(crate) returns_with_id: bool,
-    /// Whether the leader can be told to skip the assignment (KIP-814).
+    /// Whether the client supports the response field `skip_assignment`, which tells a group leader
+    /// not to compute new assignments (KIP-814).
     pub(crate) skips_assignment: bool,
 }
 
@@ -49,8 +51,10 @@ impl Group {
         self.end_join(step);
     }
 
-    /// Returns true if the group's size limit admits this member. During a rebalance only members
-    /// that have rejoined count, so after a lowered limit the last to rejoin are rejected.
+    /// Returns true if the member may join without exceeding the group's maximum size.
+    ///
+    /// During a rebalance, only members that have already rejoined are counted. If the maximum was
+    /// lowered, the members that rejoin last are therefore rejected.
     fn has_room(&self, member_id: &str, settings: &GroupSettings) -> bool {
         let member = self.members.get(member_id);
         match self.state {
@@ -67,8 +71,10 @@ impl Group {
         }
     }
 
-    /// Returns the number of pending member ids that count against the group's size limit for this
-    /// join: all of them if `member_id` is empty, and none otherwise.
+    /// Returns the number of issued but unused member ids to count toward the group's size limit.
+    ///
+    /// These ids count only when a client asks for another id, which it does with an empty
+    /// `member_id`.
     fn fresh_pending(&self, member_id: &str) -> usize {
         if member_id.is_empty() { self.pending.len() } else { 0 }
     }
@@ -154,7 +160,8 @@ impl Group {
         self.rebalance_or_complete(step);
     }
 
-    /// Replaces a static member that rejoins without its previous member id (KIP-345).
+    /// Handles a static member that rejoins with an empty member id, as it does after a restart.
+    /// The member gets a new id in place of `former_id` (KIP-345).
     fn replace_static(&mut self, former_id: &str, join: Join, step: &mut Step<'_>) {
         let former_leader = self.leader.clone();
         let id = join.fresh_id.clone();
@@ -174,7 +181,8 @@ impl Group {
         }
     }
 
-    /// Changes a member's id, and fences any request that still waits under the old id.
+    /// Changes a member's id. A JoinGroup or SyncGroup request that still waits under the old id
+    /// fails with `FENCED_INSTANCE_ID`.
     fn rename(&mut self, former_id: &str, id: &str, step: &mut Step<'_>) {
         let Some(mut member) = self.members.remove(former_id) else { return };
         if let Some(ticket) = member.joining.take() {
@@ -232,8 +240,11 @@ impl Group {
         }
     }
 
-    /// Ends the join phase after all members have joined or the deadline has passed. Removes
-    /// dynamic members that did not rejoin. Static members may still return.
+    /// Ends the join phase of a rebalance, after all members have joined or the deadline has
+    /// passed.
+    ///
+    /// Members that did not rejoin are removed, except static members, which stay until their
+    /// sessions expire.
     pub(super) fn complete_join(&mut self, step: &mut Step<'_>) {
         self.join_deadline = None;
         self.initial_delay_left_ms = None;
@@ -285,7 +296,8 @@ impl Group {
         step.effects.stores.push(Store { value: self.to_stored(None), purpose: Purpose::Emptied });
     }
 
-    /// Ensures that the leader is a member that has rejoined. Returns false if none has.
+    /// Elects a new group leader if the current one has not rejoined in this rebalance. Returns
+    /// false if no member has rejoined.
     fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));

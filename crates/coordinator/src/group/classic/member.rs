@@ -20,7 +20,8 @@ pub struct Caller {
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) id: String,
-    /// `group.instance.id` of a static member (KIP-345).
+    /// The member's `group.instance.id`, which stays the same across client restarts. Only static
+    /// members have one (KIP-345).
     pub(crate) instance_id: Option<String>,
     pub(crate) caller: Caller,
     pub(crate) rebalance_timeout_ms: i32,
@@ -33,8 +34,10 @@ pub(crate) struct Member {
     pub(crate) syncing: Option<Ticket>,
     /// True until the member's first generation starts.
     pub(crate) is_new: bool,
-    /// Session expiry time, in milliseconds on the monotonic clock. `None` if that time passed
-    /// while a waiting request kept the member alive.
+    /// The time at which the member's session expires, in milliseconds on the monotonic clock.
+    ///
+    /// `None` while the timeout is suspended because the member waits for a JoinGroup or SyncGroup
+    /// response.
     pub(crate) expires_at: Option<i64>,
 }
 
@@ -115,14 +118,17 @@ impl Member {
         known.map_or_else(Bytes::new, |known| known.metadata.clone())
     }
 
-    /// Returns true if a waiting request keeps the member alive. This excludes new members, whose
-    /// client may be gone unnoticed (KAFKA-7610).
+    /// Returns true if the member waits for a JoinGroup or SyncGroup response, so that its session
+    /// must not expire.
+    ///
+    /// Always returns false for a new member, because its client may have disconnected without the
+    /// coordinator noticing (KAFKA-7610).
     pub(super) fn is_heard_of(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// Returns the approximate memory use in bytes. The id counts twice, because it is also a map
-    /// key.
+    /// Returns the member's approximate memory use in bytes. The member id is counted twice,
+    /// because the group also stores it as a map key.
     pub(crate) fn memory(&self) -> usize {
         let Caller { client_id, client_host } = &self.caller;
         let names = 2 * self.id.len() + client_id.len() + client_host.len();
@@ -131,7 +137,8 @@ impl Member {
         size_of::<Self>() + self.size() + names + protocols + instance_id
     }
 
-    /// Returns the bytes of protocol metadata and assignment that count toward the group's limit.
+    /// Returns the size in bytes of the member's protocol metadata and assignment. This size counts
+    /// toward the setting `max_group_bytes`.
     pub(crate) fn size(&self) -> usize {
         protocols_size(&self.protocols) + self.assignment.len()
     }

@@ -1,7 +1,11 @@
-//! The state machine of a group in the classic protocol. It does no I/O and uses only the group
-//! settings: a [`Step`] passes the time in and collects the responses and writes.
+//! The membership state machine of a group in Kafka's classic rebalance protocol.
 //!
-//! The rules are Apache Kafka's (KIP-62, KIP-345, KIP-394, KIP-429, KIP-559, KIP-814).
+//! This module does no I/O. Each call receives the settings and the time in a [`Step`], which also
+//! collects the responses to send and the records to write.
+//!
+//! The behaviour follows Apache Kafka: rebalance timeouts (KIP-62), static members (KIP-345,
+//! KIP-814), member ids issued before joining (KIP-394), cooperative rebalancing (KIP-429) and
+//! protocol checks in SyncGroup (KIP-559).
 
 pub(crate) mod join;
 mod leave;
@@ -21,7 +25,8 @@ use super::settings::GroupSettings;
 use crate::clock::Now;
 use member::{Member, Ticket, protocols_size};
 
-/// Approximate memory use of a pending member id in bytes, excluding its text.
+/// Approximate memory overhead in bytes of a member id that was issued but not yet used to join.
+/// The length of the id is added to it.
 const PENDING_BYTES: usize = 64;
 
 /// The protocol type of consumer groups.
@@ -46,8 +51,8 @@ pub enum GroupState {
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) state: GroupState,
-    /// Time of the last state change in milliseconds since the Unix epoch; `None` if the stored
-    /// record had none.
+    /// The time of the group's last state change, in milliseconds since the Unix epoch. `None` if
+    /// the group was loaded from a record without a timestamp.
     pub(crate) since_ms: Option<i64>,
     pub(crate) generation: i32,
     /// Protocol type, such as `consumer`; `None` for a group that only stores offsets.
@@ -55,39 +60,40 @@ pub(crate) struct Group {
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
     pub(crate) members: BTreeMap<String, Member>,
-    /// Member ids that were issued but not yet used, with their expiry times on the monotonic
-    /// clock.
+    /// Member ids that were issued to clients that have not yet joined with them. Each id maps to
+    /// its expiry time, in milliseconds on the monotonic clock.
     pub(crate) pending: BTreeMap<String, i64>,
     /// Members of this generation that have not yet sent SyncGroup.
     pub(crate) unsynced: BTreeSet<String>,
     /// Topics to which the consumers subscribe; `None` if unknown.
     pub(crate) subscribed: Option<BTreeSet<String>>,
-    /// Monotonic time in milliseconds at which the join phase ends without the members that have
-    /// not rejoined.
+    /// The deadline for members to rejoin during a rebalance, in milliseconds on the monotonic
+    /// clock.
     pub(crate) join_deadline: Option<i64>,
     /// Monotonic time in milliseconds at which members that have not sent SyncGroup are removed.
     pub(crate) sync_deadline: Option<i64>,
-    /// Remaining extension of the initial rebalance delay, in milliseconds; `None` outside that
-    /// delay.
+    /// The milliseconds by which an empty group's first rebalance can still be postponed while new
+    /// members keep joining. `None` if the group is not in that initial delay.
     pub(crate) initial_delay_left_ms: Option<i32>,
-    /// Whether a member joined during the current period of the initial rebalance delay.
+    /// Whether a member has joined since the initial rebalance delay was started or last extended.
     pub(crate) joined_meanwhile: bool,
 }
 
-/// The inputs and the results of one step of the state machine.
+/// The settings and time for one call of the group state machine, and the responses and writes that
+/// the call produces.
 pub(crate) struct Step<'a> {
     pub(crate) settings: &'a GroupSettings,
     pub(crate) now: Now,
     pub(crate) effects: Effects,
 }
 
-/// The responses and writes that a step produces.
+/// The responses to send and the records to write after one call of the group state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) joined: Vec<(Ticket, JoinGroupResponse)>,
     pub(crate) synced: Vec<(Ticket, SyncGroupResponse)>,
     pub(crate) stores: Vec<Store>,
-    /// Number of generations that started.
+    /// The number of group generations that the call started, for the rebalance metric.
     pub(crate) generations: u64,
 }
 
@@ -165,7 +171,8 @@ impl Group {
         group
     }
 
-    /// Returns the metadata to store, with `assignments` in place of the current ones if given.
+    /// Returns the group's metadata in the form that is stored in `__consumer_offsets`. If
+    /// `assignments` is given, it is stored instead of the members' current assignments.
     pub(crate) fn to_stored(
         &self,
         assignments: Option<&BTreeMap<String, Bytes>>,
@@ -189,7 +196,8 @@ impl Group {
         }
     }
 
-    /// Returns true if the group is empty and has no pending member ids.
+    /// Returns true if the group has no members, and no client holds an issued member id with which
+    /// it could still join.
     pub(crate) fn is_unused(&self) -> bool {
         self.state == GroupState::Empty && self.members.is_empty() && self.pending.is_empty()
     }
@@ -245,7 +253,8 @@ impl Group {
         }
     }
 
-    /// Like [`Group::check_member`], and also checks the generation.
+    /// Checks that the member belongs to the group, is not fenced, and sent the current generation
+    /// id.
     fn check_generation(
         &self,
         generation: i32,
@@ -284,8 +293,9 @@ impl Group {
         }
     }
 
-    /// Checks whether a member, or a client outside the group, may commit offsets now. A
-    /// transactional commit is not blocked by a rebalance in progress.
+    /// Checks whether a member, or a client outside the group, may commit offsets now.
+    ///
+    /// While the group waits for its leader's assignment, only transactional commits are allowed.
     pub(crate) fn check_commit(
         &self,
         generation: i32,
@@ -333,8 +343,8 @@ impl Group {
         }
     }
 
-    /// Decodes the consumers' subscribed topics from their metadata. Returns `None` if they are
-    /// unknown.
+    /// Returns the topics to which the members subscribe, decoded from their protocol metadata.
+    /// Returns `None` if this is not a consumer group or the metadata cannot be decoded.
     fn subscriptions(&self) -> Option<BTreeSet<String>> {
         if !self.uses_consumer_protocol() {
             return None;
@@ -352,7 +362,7 @@ impl Group {
         Some(topics)
     }
 
-    /// Returns the group's rebalance timeout, which is the longest of its members'.
+    /// Returns the group's rebalance timeout: the longest rebalance timeout of any member.
     fn patience_ms(&self) -> i64 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).into()
     }
@@ -399,8 +409,8 @@ impl Group {
         self.members.values().all(|member| member.supports(protocol))
     }
 
-    /// Selects the protocol that all members support and most prefer. Ties go to the first name in
-    /// sort order.
+    /// Selects the group's protocol by vote. Each member votes for the first protocol in its list
+    /// that all members support. A tie goes to the name that sorts first.
     fn choose_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {

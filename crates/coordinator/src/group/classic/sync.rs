@@ -1,4 +1,4 @@
-//! SyncGroup handling. Members receive their assignments once these are durable.
+//! SyncGroup handling. Members receive their assignments only after the assignments are durable.
 
 use std::collections::BTreeMap;
 
@@ -93,7 +93,8 @@ impl Group {
         }
     }
 
-    /// Applies the result of a [`Store`]. The group's state may have changed since the write began.
+    /// Handles the result of writing the group's metadata (a [`Store`]), and answers the members
+    /// that waited for the write. The group's state may have changed since the write began.
     pub(crate) fn stored(
         &mut self,
         purpose: Purpose,
@@ -149,8 +150,8 @@ impl Group {
         members.filter_map(|member| Some((member.id.clone(), member.syncing.take()?))).collect()
     }
 
-    /// Answers a replaced static member with the current generation, unless a rebalance has started
-    /// meanwhile.
+    /// Answers the JoinGroup request of a static member whose new member id has been written. Does
+    /// nothing if a rebalance started during the write.
     fn answer_replaced(
         &mut self,
         member_id: &str,

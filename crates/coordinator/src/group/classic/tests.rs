@@ -20,7 +20,8 @@ use crate::group::settings::GroupSettings;
 pub(crate) const SESSION_MS: i32 = 10_000;
 pub(crate) const REBALANCE_MS: i32 = 60_000;
 
-/// A test harness with a group, a manual clock, and writes that the test completes.
+/// A test harness for one group. The test advances the clock, and decides when each metadata write
+/// succeeds or fails.
 pub(crate) struct Stage {
     pub(crate) group: Group,
     pub(crate) settings: GroupSettings,

@@ -1,4 +1,4 @@
-//! Timeout handling.
+//! Handles a group's session, join and sync timeouts.
 
 use super::member::Member;
 use super::{Group, GroupState, Step};
@@ -12,7 +12,7 @@ impl Group {
         self.end_sync(step);
     }
 
-    /// Drops pending member ids that were not used in time.
+    /// Discards each issued member id whose client did not join with it within the session timeout.
     fn end_pending(&mut self, step: &mut Step<'_>) {
         let before = self.pending.len();
         self.pending.retain(|_, until| *until > step.now.tick_ms);
@@ -43,7 +43,8 @@ impl Group {
         }
     }
 
-    /// Ends the join phase at its deadline, or extends the initial rebalance delay.
+    /// Ends the join phase of a rebalance if its deadline has passed. During the initial rebalance
+    /// delay, extends the deadline instead if new members are still joining.
     pub(super) fn end_join(&mut self, step: &mut Step<'_>) {
         if self.join_deadline.is_none_or(|deadline| deadline > step.now.tick_ms) {
             return;

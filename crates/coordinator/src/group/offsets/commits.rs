@@ -22,8 +22,8 @@ use crate::{CoordinatorError, Now};
 /// First OffsetCommit version that returns `GROUP_ID_NOT_FOUND`.
 const KNOWS_MISSING_GROUPS: i16 = 9;
 
-/// A check that the transaction is still open. It runs when the commit arrives and again just
-/// before the append.
+/// A callback that checks that a producer's transaction is still open. It runs when an offset
+/// commit arrives, and again just before the offsets are appended to the log.
 pub type StillOpen = Box<dyn Fn() -> Result<(), ErrorCode> + Send>;
 
 /// Offsets that a producer commits as part of its transaction.
@@ -110,8 +110,12 @@ impl GroupRegistry {
         Ok(())
     }
 
-    /// Commits offsets in a producer's transaction. They take effect when it commits. `still_open`
-    /// is checked in write order, so no marker can come between the check and the append.
+    /// Commits offsets as part of a producer's transaction. The offsets take effect when the
+    /// transaction commits.
+    ///
+    /// The task that writes `__consumer_offsets` calls `still_open` just before it appends the
+    /// offsets. The transaction's end marker therefore cannot be written between that check and the
+    /// append.
     pub fn commit_in_transaction(
         self: &Arc<Self>,
         commit: TransactionalCommit,
@@ -155,7 +159,7 @@ impl GroupRegistry {
         self.check_space(state)
     }
 
-    /// Returns true if any of the partitions exists. If none does, the group is not checked.
+    /// Returns true if at least one partition in an offset commit request exists.
     fn has_any(&self, topics: &[OffsetCommitRequestTopic]) -> bool {
         let exists = |topic: &OffsetCommitRequestTopic,
                       partition: &OffsetCommitRequestPartition| {
@@ -184,7 +188,8 @@ impl GroupRegistry {
         topics.into_iter().map(topic).collect()
     }
 
-    /// Validates each offset, and returns those to write together with the response.
+    /// Validates each offset of a commit request. Returns the valid offsets, and the per-partition
+    /// response to send once they are written.
     fn prepare(
         &self,
         state: &State,
@@ -268,7 +273,8 @@ impl GroupRegistry {
         self.write_queue.submit(write, Box::new(done));
     }
 
-    /// Applies durable offsets to memory. `first` is the log offset of their first record.
+    /// Updates a group's in-memory offsets after a commit has become durable. `first` is the log
+    /// offset of the commit's first record in `__consumer_offsets`.
     fn committed(
         &self,
         group_id: &str,
@@ -295,8 +301,10 @@ impl GroupRegistry {
         self.settle(&mut state, group_id);
     }
 
-    /// Writes a transaction marker to the offsets topic. Once it is durable, the transaction's
-    /// offsets are applied or discarded. Safe to repeat, both after an error and after success.
+    /// Writes a transaction's commit or abort marker to `__consumer_offsets`. Once the marker is
+    /// durable, the transaction's offsets are applied or discarded.
+    ///
+    /// The call can safely be repeated, whether it failed or succeeded.
     ///
     /// # Errors
     /// Fails if the write fails or the state is not loaded yet.
@@ -335,8 +343,8 @@ impl GroupRegistry {
         }
     }
 
-    /// Returns a group's committed offsets. With `require_stable`, an offset that an open
-    /// transaction may change is withheld (KIP-447).
+    /// Returns a group's committed offsets. With `require_stable`, a partition whose offset an open
+    /// transaction may still change gets the error `UNSTABLE_OFFSET_COMMIT` instead (KIP-447).
     pub fn fetch(
         &self,
         asked: OffsetFetchRequestGroup,

@@ -32,8 +32,10 @@ pub(crate) fn expired(
     expired
 }
 
-/// Returns the start of retention, or `None` if nothing may expire because the group is rebalancing
-/// or its subscriptions are unknown.
+/// Returns the event from which the retention period of the group's offsets is measured.
+///
+/// Returns `None` if no offset may expire now, for example because the group is rebalancing or its
+/// subscriptions are unknown.
 fn since(group: &Group) -> Option<Since> {
     match group.state {
         // No member has ever joined, so the group only stores offsets.

@@ -1,5 +1,7 @@
-//! A group's committed offsets and those of open transactions. `commits` serves requests through
-//! the registry, and `expiry` reads the group's state in `classic`.
+//! A group's committed offsets, and the offsets that open transactions will commit.
+//!
+//! The `commits` module handles commit and fetch requests. The `expiry` module decides which
+//! offsets have expired.
 
 pub(crate) mod commits;
 pub(crate) mod expiry;
@@ -20,17 +22,19 @@ pub(crate) struct CommittedOffset {
     pub(crate) metadata: String,
     /// Commit time in milliseconds since the Unix epoch.
     pub(crate) commit_ms: i64,
-    /// Expiry time, if the client set one (OffsetCommit up to version 4).
+    /// The offset's expiry time in milliseconds since the Unix epoch, if the client set a retention
+    /// time. Only OffsetCommit versions up to 4 can set one.
     pub(crate) expire_ms: Option<i64>,
-    /// Log offset of this commit's record. The commit written last wins, regardless of the order in
-    /// which transactions end.
+    /// The offset of this commit's record in `__consumer_offsets`. Of two commits for one
+    /// partition, the one with the higher record offset wins, whichever transaction ends first.
     pub(crate) record_offset: i64,
 }
 
 /// Offsets by topic and partition.
 type ByPartition = BTreeMap<String, BTreeMap<i32, CommittedOffset>>;
 
-/// A group's committed and pending offsets.
+/// A group's committed offsets, and the pending offsets that take effect if their transactions
+/// commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Offsets {
     committed: ByPartition,
@@ -64,7 +68,7 @@ impl CommittedOffset {
 }
 
 impl Offsets {
-    /// Returns the number of committed offsets, excluding pending ones.
+    /// Returns the number of committed offsets, excluding the offsets of open transactions.
     pub(crate) fn len(&self) -> usize {
         self.count
     }
@@ -118,7 +122,7 @@ impl Offsets {
         keys
     }
 
-    /// Commits an offset.
+    /// Stores a partition's committed offset in memory, replacing the previous one.
     pub(crate) fn put(&mut self, topic: &str, partition: i32, committed: CommittedOffset) {
         self.bytes += size(topic, &committed);
         let before =

@@ -18,18 +18,22 @@ const EXPIRATION: i64 = 1000;
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// A new instance takes the transactional id.
+    /// A new producer instance takes over the transactional id.
     Init,
-    /// The newest instance runs a whole transaction, up to the EndTxn response.
+    /// The newest producer instance runs a whole transaction on these partitions, up to the EndTxn
+    /// response.
     Transact(BTreeSet<i32>, TransactionResult),
-    /// An instance asks for its epoch to be raised.
+    /// A producer instance sends InitProducerId with its current id and epoch, to get a higher
+    /// epoch.
     Resume(usize),
     Add(usize, BTreeSet<i32>),
     Produce(usize, i32),
     End(usize, TransactionResult),
-    /// An EndTxn of protocol version 2.
+    /// A producer instance sends EndTxn in transaction protocol version 2, which also raises its
+    /// epoch.
     EndAndBump(usize, TransactionResult),
-    /// A delayed copy of such a request that was already answered.
+    /// A delayed duplicate of an already answered `EndAndBump` request arrives. The number selects
+    /// the request, counting back from the newest.
     Replay(usize),
     /// The pending write becomes durable (`true`) or is lost.
     Settle(bool),
@@ -67,14 +71,14 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// An entry in a model partition.
+/// A data batch or transaction marker in a simulated partition.
 #[derive(Clone, Debug, PartialEq)]
 enum Entry {
     Data { producer: Producer, transaction: u64 },
     Marker { producer: Producer, result: TransactionResult },
 }
 
-/// The pending state write and the response that follows it.
+/// A state change that is being written, and the response to send once it is durable.
 struct Writing {
     next: TransactionMetadata,
     answer: Answer,
@@ -86,8 +90,9 @@ enum Answer {
     /// The response to AddPartitionsToTxn.
     Added(Producer, u64),
     Ended(Producer, u64, TransactionResult),
-    /// The response to a version 2 EndTxn, with the transaction if one was open, and the next
-    /// producer.
+    /// The response to EndTxn in transaction protocol version 2. The fields are the requesting
+    /// producer, the number of its open transaction, the outcome, and the producer id and epoch to
+    /// use next.
     Bumped(Producer, Option<u64>, TransactionResult, Producer),
     None,
 }
@@ -108,10 +113,11 @@ struct World {
     /// Transaction outcomes as written in markers.
     marked: Vec<(u64, TransactionResult)>,
     commits: usize,
-    /// The transaction that each instance believes it is in, from its first partition until its
-    /// end.
+    /// For each producer instance, the number of the transaction that the instance considers open.
+    /// An entry is added when the instance adds its first partition.
     believed: Vec<(Producer, u64)>,
-    /// The answered EndTxn requests of protocol version 2, and their answers.
+    /// The answered EndTxn requests of transaction protocol version 2: the requesting producer, the
+    /// outcome, and the producer id and epoch that were returned.
     bumps: Vec<(Producer, TransactionResult, Producer)>,
 }
 
@@ -180,8 +186,8 @@ impl World {
         }
     }
 
-    /// Asserts that an instance that received no end response is still in the transaction that it
-    /// started.
+    /// Records that `producer` considers `transaction` open. Panics if the producer still considers
+    /// an earlier transaction open, because that one then ended without its knowledge.
     fn believe(&mut self, producer: Producer, transaction: u64) {
         match self.believed.iter().find(|(one, _)| *one == producer) {
             Some((_, believed)) => assert_eq!(*believed, transaction, "it ended unnoticed"),
@@ -189,7 +195,8 @@ impl World {
         }
     }
 
-    /// Appends a batch as a partition would: only if it is verified and its epoch is not stale.
+    /// Simulates a Produce request. The batch is appended only if the producer's epoch is current
+    /// and the partition is part of its open transaction.
     fn produce(&mut self, who: usize, at: i32) {
         let Some(producer) = self.instance(who) else { return };
         let log = &mut self.partitions[at as usize];
@@ -370,7 +377,8 @@ fn known_epoch(log: &[Entry], id: i64) -> i16 {
     log.iter().rev().find_map(epoch).unwrap_or(NO_EPOCH)
 }
 
-/// Returns the transaction of any data that no marker follows.
+/// Returns the number of the transaction that is open in a simulated partition, if the partition
+/// ends with data instead of a marker.
 fn open(log: &[Entry]) -> Option<u64> {
     match log.last()? {
         Entry::Data { transaction, .. } => Some(*transaction),
@@ -413,7 +421,8 @@ fn no_id() -> Result<i64, ErrorCode> {
     panic!("no id is needed")
 }
 
-/// Returns an idle transactional id whose producer has this epoch.
+/// Returns the metadata of a transactional id that has no open transaction and has the given
+/// producer epoch.
 fn at_epoch(epoch: i16) -> TransactionMetadata {
     let first = TransactionMetadata::first(7, init(None));
     TransactionMetadata { producer: Producer { id: 7, epoch }, ..first }
@@ -429,7 +438,8 @@ fn each_init_raises_the_epoch_and_fences_the_one_before() {
     assert_eq!(next.check_producer(stranger), Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
 }
 
-/// KIP-360.
+/// A producer that lost an InitProducerId response can repeat the request, and gets the same id and
+/// epoch again (KIP-360).
 #[test]
 fn retried_epoch_bump_returns_the_same_producer() {
     let old = Producer { id: 7, epoch: 4 };
@@ -465,8 +475,8 @@ fn exhausted_epochs_allocate_a_new_producer_id() {
     assert_eq!(complete.init(init(None), || Ok(8)).unwrap().producer, Producer { id: 8, epoch: 0 });
 }
 
-/// The responses to EndTxn, AddPartitionsToTxn and InitProducerId in each state, from Kafka's
-/// table.
+/// Checks that EndTxn, AddPartitionsToTxn and InitProducerId get Apache Kafka's response in each
+/// transaction state.
 #[test]
 fn each_state_answers_as_kafka_does() {
     use TransactionResult::{Abort, Commit};
@@ -497,7 +507,8 @@ fn each_state_answers_as_kafka_does() {
     }
 }
 
-/// The table in Kafka's `TransactionCoordinator.endTransaction`. `Ok(true)` raises the epoch.
+/// The expected results come from the table in Kafka's `TransactionCoordinator.endTransaction`.
+/// `Ok(true)` means that the request raises the producer's epoch.
 #[test]
 fn each_state_answers_protocol_version_2_as_kafka_does() {
     use TransactionResult::{Abort, Commit};

@@ -59,7 +59,8 @@ async fn described(coordinator: &Coordinator) -> TransactionMetadata {
     coordinator.transactions().describe(ID).unwrap()
 }
 
-/// A crash between the decision and the markers: they are written at the next start.
+/// The coordinator crashes after it stores the decision to commit or abort, but before it writes
+/// the markers. It must write the markers at the next start.
 #[tokio::test]
 async fn decided_transaction_is_completed_after_a_crash() {
     for result in [TransactionResult::Commit, TransactionResult::Abort] {
@@ -179,7 +180,8 @@ async fn confirmed_state_survives_a_crash() {
     coordinator.shutdown().await;
 }
 
-/// An idle id expires, also on disk. An id with an open transaction does not.
+/// An idle transactional id expires and stays deleted after a restart. An id with an open
+/// transaction does not expire.
 #[tokio::test]
 async fn idle_id_expires_permanently() {
     let dir = tempfile::tempdir().unwrap();

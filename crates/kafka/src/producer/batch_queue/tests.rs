@@ -21,7 +21,8 @@ fn record(value: u64) -> OutgoingRecord {
 
 /// Creates a queue whose batches hold two or three records.
 fn queue() -> BatchQueue {
-    /// Room for a batch header, two encoded records and the estimated size of a third.
+    /// Batch size limit for the tests, in bytes. It fits a batch header, two encoded records and
+    /// the estimated size of a third.
     const LIMIT: usize = 160;
     BatchQueue::new(Arc::from("trail"), 0, LIMIT)
 }
@@ -216,8 +217,8 @@ fn no_later_batch_is_sent_until_a_failed_one_is_retried() {
     assert_eq!(next(&mut queue), None, "the first goes alone");
 }
 
-/// The in-flight window must start at the oldest unacknowledged batch, or the broker could forget
-/// that batch and reject its retry as out of order.
+/// Checks that the limit of five in-flight batches counts from the oldest unacknowledged batch.
+/// Otherwise the broker could forget that batch and reject its retry as out of order.
 #[test]
 fn window_of_five_starts_at_the_oldest_unacknowledged_batch() {
     let mut queue = queue();

@@ -33,7 +33,7 @@ pub enum CopyError {
         /// The folder.
         path: PathBuf,
     },
-    /// The folder has unrelated content.
+    /// The folder is neither empty nor the expected backup or archive.
     #[error("{} is not empty and does not contain a Highwater {wanted}", path.display())]
     Foreign {
         /// The folder.
@@ -41,7 +41,7 @@ pub enum CopyError {
         /// The expected content: `backup` or `archive`.
         wanted: &'static str,
     },
-    /// The folder holds copies of another cluster.
+    /// The folder contains a backup or archive of another cluster.
     #[error("{} belongs to cluster {found}, but this is cluster {ours}", path.display())]
     OtherCluster {
         /// The folder.
@@ -89,8 +89,10 @@ pub enum CopyError {
         /// The ids of the matching topics.
         ids: Vec<Uuid>,
     },
-    /// An internal topic cannot be restored individually. Under another name anyone could read it,
-    /// and under its own name a running server would ignore it.
+    /// An internal topic can be restored only as part of a full restore.
+    ///
+    /// If it were renamed, its contents would lose their access protection. If it kept its name,
+    /// the running server would not load it.
     #[error(
         "topic {topic} cannot be restored as {name}: internal topics can be restored only by a full restore"
     )]

@@ -53,8 +53,8 @@ pub(crate) struct PartitionManifest {
 pub(crate) struct SegmentManifest {
     pub(crate) base_offset: i64,
     pub(crate) next_offset: i64,
-    /// Fingerprint that distinguishes copies of the same offset range. It is computed from the last
-    /// batch's header and the size.
+    /// Fingerprint of the segment, computed from its size and its last batch's header. It
+    /// distinguishes segments that have the same offset range but different content.
     pub(crate) mark: u32,
     pub(crate) files: Vec<FileManifest>,
 }
@@ -124,7 +124,8 @@ impl PartitionManifest {
         Ok(())
     }
 
-    /// Returns the contiguous segments after the last gap.
+    /// Returns the newest segments whose offsets are contiguous. Segments before the last gap in
+    /// the offsets are omitted.
     pub(crate) fn newest_run(&self) -> &[SegmentManifest] {
         let joins = |pair: &[SegmentManifest]| match pair {
             [before, after] => before.next_offset == after.base_offset,
@@ -136,13 +137,14 @@ impl PartitionManifest {
 }
 
 impl SegmentManifest {
-    /// Returns the name of the copy's folder within the partition's folder.
+    /// Returns the name of the folder that contains this segment's copied files, inside the
+    /// partition's folder.
     pub(crate) fn folder(&self) -> String {
         format!("{:020}-{:020}-{:08x}", self.base_offset, self.next_offset, self.mark)
     }
 
-    /// Returns the segment's files with their paths in `dir`, which is the folder of a copy or of a
-    /// partition.
+    /// Returns the manifest entry of each of the segment's files, together with the file's path in
+    /// `dir`.
     pub(crate) fn paths<'a>(
         &'a self,
         dir: &'a Path,

@@ -33,8 +33,8 @@ pub(crate) const FILE: &str = "archive.json";
 /// Name of the manifest file in a topic's folder.
 pub(crate) const MANIFEST: &str = "manifest.json";
 
-/// Name of the file in the data directory that records the archive's path. It prevents a missing
-/// archive from being silently recreated.
+/// Name of the file in the data directory that records the archive's path. With it, the log reports
+/// a missing archive instead of silently creating a new one.
 const BEGUN: &str = "archive-begun";
 
 /// Settings of the archive.
@@ -59,7 +59,8 @@ pub(crate) struct Archive {
     config: ArchiveConfig,
     cluster_id: String,
     data_dir: PathBuf,
-    /// Held during a segment copy, so that copies run one at a time and are not repeated.
+    /// Locked while a segment is being archived, so that only one is copied at a time and none is
+    /// copied twice.
     copying: Mutex<()>,
     pub(crate) progress: CopyProgress,
     state: Mutex<State>,
@@ -67,7 +68,7 @@ pub(crate) struct Archive {
 
 #[derive(Debug, Default)]
 struct State {
-    /// True once the folder's ownership has been verified.
+    /// True once the archive folder is verified to belong to this cluster.
     opened: bool,
     topics: HashMap<Uuid, TopicManifest>,
     fault: Option<CopyError>,
@@ -90,7 +91,7 @@ impl Archive {
         !config.cleanup.compact && config.archive.unwrap_or(self.config.by_default)
     }
 
-    /// Returns the error of the last attempt, if it failed.
+    /// Returns the error of the last attempt to archive a segment, if that attempt failed.
     pub(crate) fn fault(&self) -> Option<CopyError> {
         self.state.lock().fault.clone()
     }
@@ -112,12 +113,12 @@ impl Archive {
         with_gap.map(|topic| topic.topic.clone()).collect()
     }
 
-    /// Archives a partition's unarchived closed segments that end at or below `end`, and returns
-    /// their number. Blocks on disk I/O.
+    /// Copies a partition's closed segments into the archive, up to offset `end`. Skips segments
+    /// that are already archived. Returns the number copied. Blocks on disk I/O.
     ///
     /// # Errors
-    /// An I/O error, or the folder is not this cluster's archive. [`Archive::fault`] returns the
-    /// error until an attempt succeeds.
+    /// Fails on an I/O error, or if the folder is not this cluster's archive. [`Archive::fault`]
+    /// returns the error until an attempt succeeds.
     pub(crate) fn take(&self, partition: &Partition, end: i64) -> Result<usize, CopyError> {
         let taken = self.open(partition.place.topic_id).and_then(|()| {
             let mut taken = 0;
@@ -134,7 +135,8 @@ impl Archive {
         taken
     }
 
-    /// Counts a failure, and logs it unless it repeats the previous one.
+    /// Counts an archiving failure in the metrics, and logs it unless it is the same as the
+    /// previous failure.
     fn tell(&self, error: &CopyError) {
         counters::archive_failed();
         let before = self.state.lock().fault.as_ref().map(ToString::to_string);
@@ -254,8 +256,8 @@ fn first_due(partition: &Partition, from: i64, end: i64) -> Option<Arc<Segment>>
     closed.iter().find(due).cloned()
 }
 
-/// Merges the archived leader epochs with the current ones, because the log drops the start offsets
-/// of old epochs.
+/// Merges the leader epochs in the archive with the partition's current ones. The partition forgets
+/// where old epochs started once their records are deleted.
 fn merged(kept: &[(i32, i64)], now: &[(i32, i64)]) -> Vec<(i32, i64)> {
     let mut epochs: BTreeMap<i32, i64> = now.iter().copied().collect();
     for (epoch, start) in kept {

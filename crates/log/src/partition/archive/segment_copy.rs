@@ -46,7 +46,8 @@ impl CopyProgress {
         self.total.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Counts `bytes` as done, whether copied or skipped. Fails if the operation was cancelled.
+    /// Adds `bytes` to the progress, whether they were copied or skipped. Fails if the operation
+    /// was cancelled.
     pub(crate) fn pass(&self, bytes: u64) -> Result<(), CopyError> {
         self.done.fetch_add(bytes, Ordering::Relaxed);
         if self.stopped.load(Ordering::Relaxed) { Err(CopyError::Stopped) } else { Ok(()) }
@@ -84,8 +85,8 @@ impl SegmentRange {
         Self::of(segment, indexed, bytes, false)
     }
 
-    /// Selects the first `bytes` bytes of a segment. `from` is the position of a batch in that
-    /// range, ideally the last one.
+    /// Selects the first `bytes` bytes of a segment for copying. The search for the last batch in
+    /// that range starts at byte position `from`, which must be the start of a batch.
     fn of(
         segment: &Arc<Segment>,
         from: u64,
@@ -111,14 +112,15 @@ impl SegmentRange {
         self.segment.base_offset
     }
 
-    /// Returns true if `copy` has the same offsets, fingerprint and size.
+    /// Returns true if the manifest entry `copy` describes this segment range: the offsets,
+    /// fingerprint and size are equal.
     pub(crate) fn is(&self, copy: &SegmentManifest) -> bool {
         let ours = (self.base_offset(), self.next_offset, self.mark, self.bytes);
         ours == (copy.base_offset, copy.next_offset, copy.mark, copy.bytes())
     }
 
-    /// Durably copies the selected part into the partition folder `into`. `from` is the partition's
-    /// folder in the log.
+    /// Durably copies this segment range from the partition's folder `from` to the backup or
+    /// archive folder `into`.
     pub(crate) fn copy(
         &self,
         fs: &dyn FileSystem,
@@ -196,7 +198,7 @@ fn last_below(
     Ok(last)
 }
 
-/// Verifies the size and checksum of every file of a copy.
+/// Verifies the size and checksum of every file of a backed-up or archived segment.
 pub(crate) fn verify(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
@@ -216,7 +218,8 @@ pub(crate) fn verify(
     Ok(())
 }
 
-/// Returns true if every file of a copy exists with the expected size. The content is not read.
+/// Returns true if every file of a backed-up or archived segment exists and has the expected size.
+/// The content is not read.
 pub(crate) fn is_there(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,
@@ -233,8 +236,8 @@ pub(crate) fn is_there(
     Ok(true)
 }
 
-/// Restores a copy into the partition folder `into` and verifies its checksums again. The file
-/// names are durable after the folder is synced.
+/// Copies a backed-up or archived segment into the partition folder `into`, and verifies its
+/// checksums. The new files are durable after the folder is synced.
 pub(crate) fn put_back(
     fs: &dyn FileSystem,
     copy: &SegmentManifest,

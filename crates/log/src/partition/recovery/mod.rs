@@ -34,7 +34,7 @@ pub(crate) enum ShutdownKind {
     Cleanly { log_end: i64 },
     /// A crash or power loss.
     Uncleanly,
-    /// A pending truncation to this position.
+    /// The partition was stopped before it finished truncating its data to this position.
     Cut(LogPosition),
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn list(place: &PartitionDir) -> Result<Vec<(i64, FileKind)>, LogErro
 /// Parameters for a full scan of a segment.
 #[derive(Clone, Copy, Debug)]
 struct ScanOptions {
-    /// `index.interval.bytes`.
+    /// Bytes of record data between index entries (the topic's `index.interval.bytes`).
     interval: u64,
     /// The offset below which compaction may have removed batches. Gaps between batches are allowed
     /// only below it.
@@ -234,7 +234,8 @@ fn read(
     rebuild(place.fs.as_ref(), &place.dir, base, interval, holes_below, tail)
 }
 
-/// Opens the last segment. The flag is true if it was closed cleanly.
+/// Opens a partition's last segment, scanning it if necessary. The returned boolean is true if the
+/// segment was closed cleanly.
 fn open_active(
     place: &PartitionDir,
     base: i64,

@@ -19,8 +19,10 @@ use crate::segment::end::LogPosition;
 use crate::segment::scan::Step;
 use crate::segment::transaction_index::Entry;
 
-/// Returns the producer state at the log end. Also recreates lost snapshots and transaction
-/// indexes, which cannot be rebuilt once the earlier segments are deleted.
+/// Rebuilds the state of the partition's producers as of the log end.
+///
+/// Also recreates missing producer snapshots and transaction indexes now, because that becomes
+/// impossible once retention deletes the earlier segments.
 pub(crate) fn load(
     place: &PartitionDir,
     segments: &[Arc<Segment>],
@@ -64,8 +66,8 @@ fn without_transaction_index(segments: &[Arc<Segment>]) -> Result<Vec<i64>, LogE
     Ok(found)
 }
 
-/// Writes a rebuilt transaction index. A closed segment gets the file even if it is empty, or it
-/// would be scanned at every start.
+/// Writes a segment's rebuilt transaction index. For a closed segment, even an empty index is
+/// written; otherwise the segment would be scanned again at every start.
 fn put_transaction_index(
     place: &PartitionDir,
     segment: &Segment,
@@ -113,8 +115,8 @@ fn replay(
     }
 }
 
-/// Returns the offsets of the valid snapshots. Removes snapshots that match neither a segment's
-/// base offset nor the log end.
+/// Returns the offsets of the valid producer snapshots. Deletes any snapshot whose offset is
+/// neither a segment's base offset nor the log end offset.
 fn whole_snapshots(
     place: &PartitionDir,
     segments: &[Arc<Segment>],
@@ -145,8 +147,8 @@ fn read_snapshot(
     Ok(content.as_deref().and_then(snapshot::decode))
 }
 
-/// Locates the start of each open transaction. All recovered records are visible, so transactions
-/// that have ended are stable.
+/// Finds the first batch of each transaction that is still open after recovery. Ended transactions
+/// need no tracking, because all recovered records are visible.
 pub(crate) fn open_transactions(
     segments: &[Arc<Segment>],
     producers: &ProducerStateManager,
@@ -162,8 +164,10 @@ pub(crate) fn open_transactions(
     Ok(unstable)
 }
 
-/// Returns the position and estimated append time of the first batch at or after `offset`. The time
-/// is `seen_ms` if the batch was deleted or has no timestamp.
+/// Finds the first batch of the open transaction that starts at `offset`. Returns the batch's
+/// position and its estimated append time.
+///
+/// The estimate is `seen_ms` if the batch was deleted or has no timestamp.
 fn begin(
     segments: &[Arc<Segment>],
     offset: i64,

@@ -18,7 +18,7 @@ pub struct RecoveryProgress {
 /// The outcome of recovering one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RecoveryOutcome {
-    /// The partition is intact, apart from a possible torn tail.
+    /// The partition is intact. At most, an incomplete write at its end was removed.
     Whole,
     /// The partition was truncated, and valid batches after the corruption were removed.
     Cut,
@@ -48,9 +48,11 @@ impl RecoveryProgress {
         self.offline.load(Ordering::Relaxed)
     }
 
-    /// Returns the names of the partitions whose truncation removed valid batches after a corrupt
-    /// one. Those batches are not known to have been synced. They were saved to a `.cut` file in
-    /// the partition's folder.
+    /// Returns the names of the partitions in which recovery truncated a corrupt batch and valid
+    /// batches after it.
+    ///
+    /// The removed batches were not known to be synced. They were saved to a `.cut` file in the
+    /// partition's folder.
     pub fn cut(&self) -> Vec<String> {
         self.cut.lock().clone()
     }

@@ -1,10 +1,12 @@
 //! The recovery point: the offset up to which a partition is known to be synced. Recovery never
 //! truncates below it (rules L1, L2).
 //!
-//! Kafka uses its recovery point to read less at startup. Here it distinguishes corruption from a
-//! torn tail. The file is written after a sync and claims no more than that sync, so it needs no
-//! fsync of its own. A lost, torn or stale file only lowers the point. Only truncation can
-//! invalidate the point, so truncation removes the file first.
+//! Kafka uses its recovery point to read less at startup. Highwater uses it to distinguish
+//! corruption of synced data from an incomplete last write.
+//!
+//! The file is written after the data is synced, and is not itself synced. If the file is lost,
+//! incomplete or outdated, recovery merely assumes a lower offset. Only a truncation can make the
+//! offset too high, so truncation removes the file first.
 
 use crate::LogError;
 use crate::disk::atomic_file;
@@ -27,7 +29,8 @@ pub(crate) struct Written {
     at_ms: i64,
 }
 
-/// Formats the file's content. The length is fixed, so that one write overwrites it completely.
+/// Formats an offset for the recovery point file. The text has a fixed length, so that one write
+/// replaces the previous content completely.
 pub(crate) fn to_text(offset: i64) -> String {
     let digits = format!("{offset:0DIGITS$}");
     let sum = crc_fast::crc32_iscsi(digits.as_bytes());
@@ -68,7 +71,8 @@ impl PartitionDir {
 }
 
 impl Partition {
-    /// Writes the recovery point if it has moved, at most once a second.
+    /// Writes the synced offset to the recovery point file if the offset has changed, at most once
+    /// a second.
     pub(crate) fn keep_recovery_point(&self, now_ms: i64) {
         // The writer lock prevents concurrent truncation.
         let mut writer = self.writer.lock();

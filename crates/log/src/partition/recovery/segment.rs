@@ -18,10 +18,12 @@ use crate::segment::{offset_index, time_index};
 /// The handling of an invalid batch during a segment scan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tail {
-    /// Truncate at the invalid batch if it is at or above this offset, because a power loss may
-    /// have torn it. Earlier data was synced, so an invalid batch there is corruption.
+    /// Truncate the segment at an invalid batch at or above this offset, because a power loss may
+    /// have interrupted its write.
+    ///
+    /// An invalid batch below this offset was synced, so it is reported as corruption.
     CutFrom(i64),
-    /// Report corruption, because the whole segment was synced.
+    /// Report any invalid batch as corruption, because the whole segment was synced.
     Refuse,
 }
 
@@ -33,8 +35,8 @@ pub(crate) struct Rebuilt {
     pub(crate) batches_cut: bool,
 }
 
-/// Opens a finished segment, reading only the headers after the last index entry. Returns `None` if
-/// the indexes are missing or do not match the data.
+/// Opens a segment using its existing indexes. Only the batch headers after the last index entry
+/// are read. Returns `None` if the indexes are missing or do not match the data.
 pub(crate) fn open_indexed(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -95,8 +97,10 @@ fn ends_at(segment: &Segment, position: u64, len: u64, last_offset: i64) -> bool
         && segment.header_at(position).is_ok_and(|header| header.last_offset() == last_offset)
 }
 
-/// Scans a segment, verifies every batch and rewrites its indexes. Data and indexes are synced, but
-/// their names are durable only after the folder is synced. Gaps are allowed below `holes_below`.
+/// Scans a segment, verifies every batch and rewrites the segment's indexes.
+///
+/// Gaps in the offsets are allowed below `holes_below`. The files are synced, but the caller must
+/// sync the folder.
 pub(crate) fn rebuild(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -133,8 +137,8 @@ pub(crate) fn rebuild(
     Ok(Rebuilt { segment, batches_cut })
 }
 
-/// Durably saves the tail that is about to be truncated. Replaces any earlier copy for this
-/// segment.
+/// Durably saves the bytes that recovery is about to truncate from a segment to a `.cut` file.
+/// Replaces the segment's earlier `.cut` file, if any.
 fn keep_aside(
     fs: &dyn FileSystem,
     path: &Path,
@@ -153,7 +157,8 @@ struct SegmentScan {
 }
 
 impl SegmentScan {
-    /// Rejects a segment that ends or is corrupt below its synced offset.
+    /// Fails if the segment's valid batches end before the offset up to which it is known to have
+    /// been synced.
     fn check(&self, path: &Path, tail: Tail) -> Result<(), LogError> {
         let end = self.segment_end.next_offset;
         let reason = match (&self.broken, tail) {

@@ -1,4 +1,5 @@
-//! Tests of a topic catalog that is large enough to have change files.
+//! Tests of a topic catalog with so many topics that changes are written to separate
+//! `topics.N.json` files.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -25,7 +25,8 @@ pub struct Client {
     pub epoch: i16,
     pub sequence: i32,
     pub transactional: bool,
-    /// A marker whose append has an unknown outcome. It is resent until it succeeds.
+    /// A commit or abort marker that may or may not have been appended. It is resent until an
+    /// append succeeds.
     pub marker: Option<EndMarker>,
     pub unacknowledged: VecDeque<Sent>,
 }
@@ -36,7 +37,8 @@ impl Client {
         Self { id, epoch: 0, sequence: 0, transactional, marker: None, unacknowledged }
     }
 
-    /// Acknowledges the answered batches below the high watermark `shown`.
+    /// Marks as acknowledged the batches whose append succeeded and whose records are below the
+    /// high watermark `shown`.
     pub fn acknowledge(&mut self, shown: i64) {
         while let Some(sent) = self.unacknowledged.front() {
             if !sent.answered || sent.next.is_none_or(|next| next > shown) {

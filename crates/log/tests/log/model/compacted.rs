@@ -1,6 +1,8 @@
-//! Random histories of a compacted partition, with appends, passes, truncations, deletions, kills
-//! and power losses at any step. Only superseded records and expired tombstones may disappear. No
-//! record reappears, and no offset is assigned twice.
+//! Randomized tests of a compacted partition.
+//!
+//! Each test mixes appends, compaction passes, truncations and deletions with process kills and
+//! power losses. Only superseded records and expired tombstones may disappear. No record may
+//! reappear, and no offset may be assigned twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -28,7 +30,8 @@ struct History {
     log: Log,
     /// The expected records, by offset.
     content: BTreeMap<i64, Sent>,
-    /// The batch in flight when the machine stopped. It is in the log entirely or not at all.
+    /// The records of the batch that was being appended at the simulated crash. The log must
+    /// contain all of them or none.
     maybe: Vec<Sent>,
     /// A truncation that was in progress when the machine stopped. It may or may not have happened.
     maybe_cut: Option<i64>,
@@ -201,7 +204,8 @@ impl History {
         }
     }
 
-    /// Checks the log against the model, then adopts the log's content as the new expectation.
+    /// Checks the log's records against the expected ones, then uses the log's content as the
+    /// expected state for later steps.
     fn look(&mut self) {
         let partition = self.partition().unwrap();
         let fault = partition.fault().map(|fault| fault.to_string());
@@ -243,8 +247,8 @@ impl History {
         found
     }
 
-    /// Checks that a read from any offset, even in a gap, starts with the first batch that reaches
-    /// that offset.
+    /// Checks that a read at any offset returns the batch that contains it, or the next batch if
+    /// compaction removed that offset.
     fn check_reads(&self) {
         let partition = self.partition().unwrap();
         let start = partition.watermarks_now().log_start;

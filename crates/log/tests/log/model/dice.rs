@@ -1,4 +1,4 @@
-//! A seeded random number generator, which makes every history reproducible.
+//! A seeded random number generator, which makes the randomized tests reproducible.
 
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
@@ -8,7 +8,7 @@ impl Dice {
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ 0x5DEE_CE66_D1CE_4E5B)
     }
 
-    /// SplitMix64 (Steele, Lea, Flood 2014).
+    /// Returns the next random number, using the SplitMix64 algorithm (Steele, Lea, Flood 2014).
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;

@@ -26,7 +26,7 @@ pub struct Stored {
     pub epoch: i32,
     pub size: usize,
     pub kind: Kind,
-    /// Timestamp and value of each record; values are unique over a history.
+    /// Timestamp and value of each record. No two records in one test run have the same value.
     pub records: Vec<(i64, Bytes)>,
 }
 
@@ -132,7 +132,7 @@ pub fn build(dice: &mut Dice, tag: u64, producer: Option<(i64, i16, i32)>, times
     build_part(dice, tag, producer, times, false)
 }
 
-/// Like [`build`], but optionally transactional.
+/// Builds a client batch whose values contain `tag`, optionally as part of a transaction.
 pub fn build_part(
     dice: &mut Dice,
     tag: u64,

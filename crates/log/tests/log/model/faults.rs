@@ -1,4 +1,4 @@
-//! Targeted tests of single faults that random histories would rarely hit.
+//! Tests of specific disk faults that the randomized tests would rarely produce.
 
 use std::ops::RangeInclusive;
 use std::path::Path;

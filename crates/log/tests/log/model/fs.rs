@@ -31,9 +31,11 @@ struct State {
     inodes: Option<usize>,
     failing_syncs: u32,
     failing_dir_syncs: u32,
-    /// Number of writes until one fails partway.
+    /// Number of writes that will succeed before one write fails partway. `None` disables this
+    /// fault.
     failing_write: Option<u32>,
-    /// Number of changes until all operations fail.
+    /// Number of file system changes that will succeed before all operations fail, as in a crash.
+    /// `None` disables this fault.
     stop_after: Option<u32>,
     stopped: bool,
     syncs: u64,
@@ -89,7 +91,7 @@ impl ModelFs {
         state.capacity = bytes.map(|bytes| state.used() + bytes);
     }
 
-    /// Allows no more files and folders than there are now.
+    /// Simulates running out of inodes: no additional files or folders can be created.
     pub fn use_up_inodes(&self) {
         let mut state = self.state();
         state.inodes = Some(state.names());
@@ -117,7 +119,7 @@ impl ModelFs {
         self.state().stopped
     }
 
-    /// Flips a bit of a byte on the disk itself.
+    /// Simulates disk corruption by flipping one bit of the byte at `position` in a file.
     pub fn flip(&self, path: &Path, position: usize) {
         let mut state = self.state();
         let node = state.find(path).unwrap();
@@ -194,7 +196,8 @@ impl State {
         }
     }
 
-    /// Counts a change, and fails once the `stop_after` budget is exhausted.
+    /// Counts one file system change. Fails once the number of changes set by `stop_after` has been
+    /// reached.
     fn step(&mut self) -> io::Result<()> {
         match &mut self.stop_after {
             Some(0) => self.stopped = true,

@@ -1,4 +1,4 @@
-//! Crashes, restarts and disk faults in a random history.
+//! Simulates crashes, restarts and disk faults in the randomized tests.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +24,8 @@ impl World {
         }
     }
 
-    /// Ends all disk faults. Poisoned partitions must then reopen automatically and accept records.
+    /// Stops injecting disk faults. Partitions whose fsync failed must then reopen automatically
+    /// and accept records.
     pub fn heal(&mut self) {
         if self.fs.is_stopped() {
             return;
@@ -177,8 +178,8 @@ impl World {
         end
     }
 
-    /// Opens the log, sometimes interrupting recovery too. Returns the most severe kind of stop
-    /// that occurred.
+    /// Opens the log after a simulated stop, sometimes crashing again during recovery. Returns the
+    /// most severe kind of stop that occurred, such as a power loss.
     fn begin_life(&mut self, mut end: End) -> End {
         loop {
             if self.dice.one_in(5) {
@@ -216,8 +217,8 @@ impl World {
     }
 }
 
-/// Picks a byte of the newest segment that is below the recovery point and covered by batch
-/// validation.
+/// Picks a synced byte of the newest segment to corrupt, at a position where recovery must detect
+/// the corruption. Returns the file's path and the byte position.
 fn below_the_point(fs: &ModelFs, dir: &Path, dice: &mut Dice) -> Option<(PathBuf, usize)> {
     let names: Vec<String> = fs.list(dir).ok()?.into_iter().map(|entry| entry.name).collect();
     // Recovery scans nothing after a clean shutdown, and performs a pending truncation first.

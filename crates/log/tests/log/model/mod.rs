@@ -1,7 +1,10 @@
-//! The log on a file system that forgets what was not synced (rule L4): random histories with kills, power
-//! losses, full disks and failed syncs, compared with a model that knows what must be true.
+//! Randomized tests of the log on a simulated file system that loses unsynced data (rule L4).
 //!
-//! `HW_CASES` is the number of histories, `HW_SEED` draws others, and `HW_HISTORY` runs a single one.
+//! Each test case, called a history, is a random sequence of operations, kills, power losses, full
+//! disks and failed syncs. The log is compared with a model of its expected state.
+//!
+//! `HW_CASES` sets the number of histories, `HW_SEED` selects different ones, and `HW_HISTORY` runs
+//! a single one.
 
 // suite: background timeout=3600
 

@@ -18,8 +18,8 @@ pub fn max_timestamp(segments: &Segments, end: i64) -> Option<FoundOffset> {
     best.filter(|best| best.offset < end)
 }
 
-/// Returns the first record at or after `target` in the first segment that reaches that time, if it
-/// is visible.
+/// Computes the expected result of a ListOffsets lookup for the timestamp `target`. Searches only
+/// the first segment that has a timestamp at or after `target`.
 pub fn time(segments: &Segments, target: i64, log_start: i64, end: i64) -> Option<FoundOffset> {
     let reaches = |batches: &[Stored]| batches.iter().any(|batch| batch.greatest() >= target);
     let (_, batches) = segments.iter().find(|(_, batches)| reaches(batches))?;
@@ -41,8 +41,8 @@ fn found(batch: &Stored, number: usize) -> FoundOffset {
     }
 }
 
-/// Builds a segment's offset index by Kafka's rule: a batch gets an entry if more than `interval`
-/// bytes precede it since the last entry.
+/// Builds the expected offset index of a segment. As in Kafka, a batch gets an entry if more than
+/// `interval` bytes were written since the previous entry.
 pub fn offset_index(base: i64, batches: &[Stored], interval: usize) -> Vec<u8> {
     let (mut index, mut position, mut since) = (Vec::new(), 0usize, 0usize);
     for batch in batches {
@@ -57,8 +57,8 @@ pub fn offset_index(base: i64, batches: &[Stored], interval: usize) -> Vec<u8> {
     index
 }
 
-/// Returns every possible time index entry: each new maximum timestamp, with the last offset of its
-/// batch.
+/// Returns the entries that a segment's time index may contain. Each batch that raises the maximum
+/// timestamp contributes that timestamp and its last offset.
 pub fn greatest_so_far(batches: &[Stored]) -> Vec<(i64, i64)> {
     let mut all: Vec<(i64, i64)> = Vec::new();
     for batch in batches {

@@ -9,7 +9,7 @@ const SECTOR: usize = 512;
 
 pub type NodeId = usize;
 
-/// The share of the unsynced changes that a power loss discards.
+/// Selects how much of the unsynced data a simulated power loss discards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     All,
@@ -79,8 +79,8 @@ impl FileNode {
         }
     }
 
-    /// Fails a sync as Linux does. Part of the data reaches the disk and all pages are marked
-    /// clean, so the next sync writes nothing. The page cache still serves all of the data.
+    /// Simulates a failed fsync on Linux. Only part of the data reaches the disk, but all pages are
+    /// marked clean, so the next fsync writes nothing. Reads still return all of the data.
     pub fn fail_sync(&mut self, dice: &mut Dice) {
         self.disk = self.after_loss(Loss::Some, dice);
         self.unsynced.clear();
@@ -93,7 +93,8 @@ impl FileNode {
         self.allocated = self.live.len();
     }
 
-    /// Returns the on-disk content after a loss. Content and length are lost independently.
+    /// Returns the file's content after a simulated power loss. Unsynced writes and unsynced length
+    /// changes are lost independently.
     fn after_loss(&self, loss: Loss, dice: &mut Dice) -> Vec<u8> {
         let mut image = self.disk.clone();
         let mut lengths = vec![image.len()];
@@ -167,7 +168,8 @@ impl DirNode {
         self.unsynced.push(change);
     }
 
-    /// Removes a name permanently, including its unsynced changes.
+    /// Permanently removes the entry `name` from the simulated folder, together with any unsynced
+    /// changes to that entry.
     pub fn forget(&mut self, name: &str) {
         self.live.remove(name);
         self.disk.remove(name);

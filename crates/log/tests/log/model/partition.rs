@@ -46,9 +46,11 @@ pub struct PartitionModel {
     /// A new log start offset whose update was interrupted by a crash, and may or may not be on
     /// disk.
     pub maybe_start: Option<i64>,
-    /// An earlier log start, and the batches below the new one, which a power loss may restore.
+    /// The previous log start offset and the batches deleted since. A power loss may bring them
+    /// back, because the deletion is not known to be durable.
     pub maybe_back: Option<(i64, Vec<Stored>)>,
-    /// An interrupted truncation. Reopening completes it, but a crash may lose it.
+    /// The offset of a truncation that was interrupted. The partition completes the truncation when
+    /// it reopens, unless a crash intervenes.
     pub maybe_cut: Option<i64>,
 }
 
@@ -148,7 +150,8 @@ impl PartitionModel {
         }
     }
 
-    /// Handles a power loss that reverted a log start that was never durable.
+    /// Updates the model if a power loss undid a deletion of records, so that the log start offset
+    /// moved back.
     fn take_maybe_back(&mut self, log_start: i64) {
         let Some((before, mut stored)) = self.maybe_back.take() else { return };
         if log_start < self.log_start {
@@ -162,7 +165,8 @@ impl PartitionModel {
         }
     }
 
-    /// Handles a log start whose update failed but still reached the disk.
+    /// Updates the model if a change of the log start offset reached the disk although the call
+    /// returned an error.
     fn take_maybe_start(&mut self, log_start: i64) {
         if let Some(most) = self.maybe_start.take().filter(|_| log_start > self.log_start) {
             assert!(log_start <= most, "{log_start} is above {most}");
@@ -181,7 +185,7 @@ impl PartitionModel {
         }
     }
 
-    /// Checks a poisoned partition that has reopened itself, and updates the model.
+    /// Checks a partition that has reopened itself after a failed fsync, and updates the model.
     pub fn revived(&mut self, partition: &Partition) {
         let now = partition.watermarks_now();
         assert!(now.leader_epoch > self.epoch, "a cut without a new epoch");
@@ -308,8 +312,8 @@ impl PartitionModel {
     }
 }
 
-/// Asserts that the time index has an entry at each offset index point where the maximum timestamp
-/// has risen. A clean shutdown may have added entries in between.
+/// Checks a segment's time index against its offset index. Each indexed batch must have a time
+/// index entry if the maximum timestamp has risen. A clean shutdown may add extra entries.
 fn check_time_index(file: &[u8], base: i64, batches: &[Stored], offsets: &[u8], closed: bool) {
     let entries: Vec<(i64, i64)> = file
         .chunks(12)

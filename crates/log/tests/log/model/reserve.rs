@@ -1,4 +1,4 @@
-//! The remedies for a full disk, on a disk without a single free block.
+//! Tests that topics can be deleted and retention can be lowered on a completely full disk.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ fn append(log: &Log, topic: &str) -> Result<Appended, LogError> {
     log.partition(topic, 0).unwrap().append(batch, AppendOptions::client(NOW))
 }
 
-/// Returns a log with records in `t` whose topic `new` rejects appends.
+/// Returns a log on a full disk. Topic `t` contains records, and appends to topic `new` are
+/// rejected.
 fn full(other_topics: usize) -> Bench {
     let fs = ModelFs::new(1);
     let config = LogConfig { reserve_bytes: 512 << 10, ..config() };

@@ -107,7 +107,7 @@ fn check_indexes(fs: &ModelFs, place: &str) {
     }
 }
 
-/// Returns the records that an uninterrupted pass leaves.
+/// Returns the records that remain after a compaction pass that is not interrupted.
 fn compacted() -> Vec<(i64, Vec<u8>)> {
     let bench = filled(1);
     assert_eq!(bench.log.run_compaction(NOW), 1);
@@ -115,8 +115,10 @@ fn compacted() -> Vec<(i64, Vec<u8>)> {
     records(&all)
 }
 
-/// Interrupts a pass after every possible number of changes and checks the recovered log. `again`
-/// also interrupts recovery with a power loss. Returns the number of passes that completed.
+/// Crashes a compaction pass at each file system change in turn, and checks the recovered log.
+/// Returns the number of passes that finished before the crash.
+///
+/// If `again` is set, a power loss also interrupts recovery.
 fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) -> usize {
     let mut whole = 0;
     let (before, after) = {

@@ -1,5 +1,5 @@
-//! Tests that lose data if a particular sync or truncation is omitted. `make mutants-log` omits the
-//! calls one at a time, and the test that it names must fail.
+//! Tests that fail if the log omits a particular sync or truncation. `make mutants-log` disables
+//! each such call in turn and checks that a test fails.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

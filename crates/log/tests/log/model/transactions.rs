@@ -1,5 +1,6 @@
-//! A reference implementation that derives from the batches alone the open transactions, the
-//! `read_committed` view and the expected transaction indexes.
+//! A reference implementation of transactions for tests. From a partition's batches, it computes
+//! the open transactions, the records that `read_committed` readers see and the transaction
+//! indexes.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +13,11 @@ use crate::model::entry::{self, Kind, Stored};
 pub struct Ended {
     pub id: i64,
     pub first: i64,
-    /// Offset of its marker.
+    /// Offset of the transaction's commit or abort marker.
     pub last: i64,
     pub kind: MarkerKind,
-    /// First offset of the oldest transaction still open after the marker, or the offset after the
-    /// marker.
+    /// The last stable offset just after this transaction ended: the start of the oldest open
+    /// transaction, or the offset after the end marker if none is open.
     pub stable: i64,
 }
 

@@ -1,5 +1,5 @@
-//! One random history: a log on the model file system, the operations and faults applied to it, and
-//! the expected state.
+//! One randomized test run: a log on the simulated file system, the operations and faults applied
+//! to it, and its expected state.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -38,7 +38,7 @@ pub struct World {
     pub now_ms: i64,
     pub tags: u64,
     pub producer_ids: Vec<i64>,
-    /// True for histories in which operations are interrupted frequently.
+    /// True if this test run simulates crashes more often than usual.
     pub crashy: bool,
     /// Whether to print each step, for debugging.
     pub loud: bool,
@@ -280,8 +280,10 @@ impl World {
         }
     }
 
-    /// Ends a client's transaction as a coordinator would. It commits only if all batches are
-    /// acknowledged. It may abort at any time, and bumps the epoch if batches are in flight.
+    /// Commits or aborts a simulated client's transaction, as a coordinator would.
+    ///
+    /// A commit requires all batches to be acknowledged. An abort can happen at any time, and
+    /// increments the producer epoch if batches are in flight.
     fn end_transaction(&mut self) {
         let Some((at, partition)) = self.any() else { return };
         let model = &self.partitions[&at];

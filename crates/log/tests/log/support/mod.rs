@@ -81,7 +81,7 @@ pub fn numbered(producer_id: i64, epoch: i16, sequence: i32, count: i64) -> Byte
     filled(builder, count)
 }
 
-/// Like [`numbered`], but transactional.
+/// Builds a transactional producer's batch with `count` records.
 pub fn part(producer_id: i64, epoch: i16, sequence: i32, count: i64) -> Bytes {
     let builder = BatchBuilder::new(Compression::None).producer(producer_id, epoch, sequence);
     filled(builder.transactional(), count)

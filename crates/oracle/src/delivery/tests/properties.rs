@@ -50,8 +50,6 @@ fn image((id, name, pay): &Row) -> Value {
 
 const COLUMNS: [&str; 3] = ["ID", "NAME", "PAY"];
 
-/// Returns a sample change chosen by `number`: 0 is an insert, 1 an update, 2 a key change, and any
-/// other number a delete.
 fn kind(number: u8, at: u32) -> Change {
     let (verb, sql) = match number {
         0 => (Verb::Insert, r#"insert into "HR"."EMP"("ID") values ('1')"#),

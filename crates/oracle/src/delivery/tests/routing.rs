@@ -29,7 +29,8 @@ fn key(id: u32) -> Bytes {
     Bytes::from(format!(r#"{{"ID":{id}}}"#))
 }
 
-/// Summary of a record: event index, part, op, key, other key, position and boundary.
+/// A record's event index, part number, operation, key, other key of a key change, source position
+/// and transaction boundary flag.
 type Seen = (u64, u32, String, Option<Bytes>, Option<OtherKey>, i64, bool);
 
 fn seen(record: &SourceRecord) -> Seen {

@@ -15,7 +15,6 @@ fn limited(records: u64, bytes: u64) -> Output {
     Output { split: SplitLimits { records, bytes }, ..trail() }
 }
 
-/// Returns each record's topic, boundary flag, `cdc.split` header and number of covered changes.
 fn seen(records: &[SourceRecord]) -> Vec<(&str, bool, bool, i64)> {
     let is_split = |record: &SourceRecord| {
         record.headers.iter().any(|(name, value)| *name == "cdc.split" && &value[..] == b"true")

@@ -8,7 +8,8 @@ use super::temporal::BC;
 use crate::ColumnLayout;
 use crate::schema::ColumnType;
 
-/// A rewrite of a column's text into the syntax of its [`LogicalType`].
+/// A conversion of a column value's text into the syntax that its [`LogicalType`] requires, such as
+/// padding a decimal with zeros.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rewrite {
     /// Pads a decimal with zeros to exactly this many fractional digits.

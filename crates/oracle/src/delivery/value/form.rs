@@ -1,5 +1,5 @@
-//! Output forms of column values: the source's text, or a JSON number for integer and
-//! floating-point types.
+//! Converts Oracle column values into their output form. Integers and floating-point values become
+//! JSON numbers, and other values become strings.
 
 use std::borrow::Cow;
 
@@ -121,7 +121,8 @@ impl Form {
         }
     }
 
-    /// Returns a literal's value in its canonical form.
+    /// Decodes a literal from redo SQL into the normalized column value that is written to a
+    /// record.
     ///
     /// # Errors
     /// Fails if the literal is not a value of this type.

@@ -65,7 +65,7 @@ pub(crate) fn integer(text: &str) -> Option<Cow<'_, str>> {
     decimal(text).filter(|plain| !plain.contains('.'))
 }
 
-/// Returns true if the text is already canonical.
+/// Returns true if a number's text is already in plain decimal notation without redundant zeros.
 fn is_plain(text: &[u8]) -> bool {
     let (is_negative, unsigned) = match text {
         [b'-', unsigned @ ..] => (true, unsigned),

@@ -1,5 +1,7 @@
-//! Dates, timestamps and intervals. Their text is validated and made canonical, but never
-//! converted. A DATE has no time zone, so it keeps its wall-clock time.
+//! Validates and normalizes the text of dates, timestamps and intervals.
+//!
+//! Values are never converted to another time zone. A DATE has no time zone, so it keeps its
+//! wall-clock time.
 
 /// `NLS_DATE_FORMAT` of every session. Other masks lose the era, the century or the time of day.
 pub const DATE_MASK: &str = "SYYYY-MM-DD HH24:MI:SS";
@@ -89,7 +91,7 @@ fn joined<'a>(parts: &[&str], out: &'a mut String) -> &'a str {
     out
 }
 
-/// Pattern of a date and time. A zero matches any digit.
+/// The expected shape of a date and time text. Each `0` in the pattern matches any digit.
 const SECONDS: [u8; 19] = *b"0000-00-00 00:00:00";
 
 fn fits(text: &str, shape: &str) -> bool {

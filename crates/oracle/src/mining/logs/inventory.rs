@@ -1,5 +1,5 @@
-//! Selects the logs that hold the redo after the cursor: one copy of each, without gaps, for every
-//! thread that may have written redo.
+//! Selects the redo logs that remain to be mined. For each redo thread, it picks one copy of each
+//! log and checks that no log is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,19 +28,20 @@ pub struct InventoryRequest<'a> {
     pub knows_open: bool,
 }
 
-/// The logs that hold the redo after the cursor.
+/// The redo logs that remain to be mined, grouped by redo thread.
 ///
-/// A thread is included if it is enabled, or if it has logs after the cursor from before it was
-/// disabled. An open thread continues after its newest listed log, so nothing is known beyond that
-/// log's end. A closed or disabled thread writes nothing, so it stops limiting the others once its
-/// last log is read. When it reopens, it writes a log with the next sequence number; [`choose`]
-/// accepts that log only if none is missing in between.
+/// A thread is included if it is enabled. A disabled thread is included if it still has unread
+/// logs.
+///
+/// An open thread may have written redo after its newest listed log, so mining cannot go past the
+/// end of that log. A closed or disabled thread writes nothing, so it imposes no such limit. When
+/// it reopens, [`choose`] checks that its log sequence numbers continue without a gap.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inventory {
     /// Logs after the cursor, by thread.
     pub threads: BTreeMap<RedoThread, ThreadLogs>,
-    /// The lowest SCN at which some thread may have redo in a log that the catalog does not list
-    /// yet. [`Scn::MAX`] if all logs are listed, including the current ones.
+    /// The lowest SCN from which redo may exist in a log that the database does not list yet.
+    /// [`Scn::MAX`] if every log is listed, including the logs being written.
     pub horizon: Scn,
 }
 
@@ -49,12 +50,12 @@ pub struct Inventory {
 pub type EndBefore<'a> = &'a mut dyn FnMut(&RedoLog) -> Result<Option<Scn>, SessionError>;
 
 impl Inventory {
-    /// Returns the SCN up to which the redo of all threads is complete, so that a step may end
-    /// there.
+    /// Returns the highest SCN at which a LogMiner query can safely end, because the redo of all
+    /// threads is available up to it.
     ///
-    /// If a log extends beyond the horizon (the first SCN for which some thread's log is not
-    /// listed), returns the start of that log. Otherwise the end of the range could hide rows in
-    /// the middle of the log while showing later ones.
+    /// This is normally the first SCN for which some thread's log is not listed yet. If another log
+    /// spans that SCN, the start of that log is returned instead. A query that ended inside the log
+    /// could omit rows in its middle while returning later ones.
     pub fn settled(&self) -> Scn {
         let beyond = |log: &&RedoLog| log.first < self.horizon && self.horizon < log.next;
         let begins = self.logs().filter(beyond).map(|log| log.first);
@@ -124,17 +125,18 @@ fn taking_part(listed: &[RedoLog], need: &InventoryRequest<'_>) -> BTreeSet<Redo
     enabled.chain(with_redo.map(|log| log.thread)).collect()
 }
 
-/// Returns true if a log's redo thread must be mined because of this log, even if the thread is
+/// Returns true if a log may contain redo that must be mined, even if the log's redo thread is now
 /// disabled.
 ///
-/// The last log of a thread that was disabled long ago may be listed without an end SCN. Such a log
-/// counts only if the thread was read before.
+/// Oracle may list the last log of a long-disabled thread without an end SCN. Such a log is mined
+/// only if the connector has read that thread before.
 fn holds_redo(log: &RedoLog, cursor: &Cursor) -> bool {
     let was_read = matches!(&cursor.marks, Marks::Threads(it) if it.contains_key(&log.thread));
     log.next > cursor.scn && (log.next != Scn::MAX || was_read)
 }
 
-/// Returns the best copy of each log sequence.
+/// Returns one copy of each of a redo thread's logs, keyed by sequence number. Archived copies are
+/// preferred to online ones, and deleted copies come last.
 fn copies(listed: &[RedoLog], thread: RedoThread, capture: CaptureMode) -> BTreeMap<u64, &RedoLog> {
     let mut best: BTreeMap<u64, &RedoLog> = BTreeMap::new();
     let is_read = |log: &&RedoLog| capture == CaptureMode::Online || log.place != LogPlace::Online;

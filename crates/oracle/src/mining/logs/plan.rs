@@ -5,15 +5,14 @@ use crate::{Cursor, Scn};
 
 use super::inventory::Inventory;
 
-/// The logs and SCN range of one mining step, which is one LogMiner query.
+/// The logs and SCN range of one LogMiner query (a mining step).
 ///
-/// In each thread, the step takes the rows before the first row whose SCN is at or above `until`.
-/// Later rows wait, whatever their SCN. Each thread is thus read in log order: its commits are
-/// delivered in that order, and its mark skips nothing.
+/// In each redo thread, the step stops at the first row whose SCN is at or above `until`. All rows
+/// after that row are left for the next step, even if their SCN is lower. Each thread is therefore
+/// read in log order, and no row is skipped.
 ///
-/// Finding that row requires seeing rows above `until`. A range that ended at `until` would hide
-/// them but show late rows after them. Every log that extends beyond `until` is therefore mined to
-/// its end SCN, above which it has no rows.
+/// To find that first row, the query must also return rows above `until`. Every log that extends
+/// beyond `until` is therefore mined up to its own end SCN.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
     /// Exclusive end of this mining step, and the first SCN of the next.

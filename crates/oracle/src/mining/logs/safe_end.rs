@@ -5,21 +5,23 @@ use crate::Scn;
 use super::inventory::Inventory;
 use crate::mining::settings::CaptureMode;
 
-/// Returns the first SCN that a mining step must not read. `current` is the current SCN, taken
-/// before the threads and logs were listed. On a standby it is the applied SCN.
+/// Returns the exclusive upper SCN bound for the next LogMiner query.
 ///
-/// In online mode, the bound is the current SCN. It does not ensure completeness: a row below it
-/// may reach its log later, from a private strand or from an instance that has not written it yet.
-/// Such a row has a higher address than any read from its thread, and rows are selected by address,
-/// so the next step sees it.
+/// `current` is the database's current SCN, or the applied SCN on a standby. It must be read before
+/// the threads and logs are listed.
 ///
-/// The bound keeps the threads consistent. A change that depends on another instance's change has a
-/// higher SCN, and its block was shipped only after the other instance's redo was on disk. Every
-/// dependency of a row below the bound was therefore on disk when the bound was taken, and is read
-/// before that row, at the latest in the same step.
+/// In online mode, the bound is `current`. A row with a lower SCN may still reach its log later,
+/// from a private redo buffer (strand) or from another instance. That row is not lost, because the
+/// next query selects rows by redo address and the row has a higher address.
 ///
-/// In archive-only mode, the bound is the lowest archived end among the threads. A standby's redo
-/// is read only as far as it is applied, because its dictionary knows nothing newer.
+/// The bound keeps dependent changes of different RAC instances in order. Oracle ships a changed
+/// block to another instance only after the block's redo is on disk. Any change that a row below
+/// the bound depends on was therefore on disk when `current` was read. That change is read before
+/// the row, in the same query at the latest.
+///
+/// In archive-only mode, the bound is the SCN up to which every thread has archived its redo. On a
+/// standby, the bound never exceeds the applied SCN, because the standby's dictionary has no newer
+/// definitions.
 pub fn safe_end(
     inventory: &Inventory,
     capture: CaptureMode,

@@ -1,4 +1,5 @@
-//! Staging area that holds the rows of a step between reading and applying.
+//! Temporary storage for the rows of one LogMiner query. The rows are kept here until the query has
+//! finished, and are then processed.
 
 pub(crate) mod row;
 mod row_codec;

@@ -1,4 +1,4 @@
-//! A staged row of a mining step.
+//! A redo row that was read from LogMiner and is waiting to be processed.
 
 use crate::RedoRow;
 

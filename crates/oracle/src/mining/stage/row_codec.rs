@@ -1,4 +1,5 @@
-//! Binary encoding of rows for a step's overflow file.
+//! Binary encoding of redo rows, for the temporary file that is used when a LogMiner query's result
+//! does not fit in memory.
 
 use crate::model::row::{ClientSession, ObjectId, Operation, RedoRow};
 use crate::{RedoAddress, RedoPoint, RedoThread, Scn, TransactionKey, Xid};
@@ -8,7 +9,7 @@ use super::row::StagedRow;
 /// Length value that encodes `None`.
 const NO_TEXT: u32 = u32::MAX;
 
-/// Appends a row.
+/// Appends the binary encoding of a redo row to the buffer `to`.
 pub(crate) fn encode(row: &StagedRow, to: &mut Vec<u8>) {
     let mut to = Encoder(to);
     to.byte(u8::from(matches!(row, StagedRow::PartialRollback(_))));

@@ -47,7 +47,7 @@ enum Act {
     Step,
     /// A step fails after this many rows.
     Fail(usize),
-    /// A step is read and not applied.
+    /// The miner reads a range of redo, but the test discards the rows without applying them.
     Forget,
     /// The task starts again from its cursor.
     Restart,
@@ -282,7 +282,8 @@ impl Run {
         None
     }
 
-    /// Finishes all open statements after ten retries, so that the test makes progress.
+    /// Completes every partly written SQL statement once the miner has retried ten times, so that
+    /// the test cannot get stuck.
     fn end_a_retry(&mut self) {
         self.retries += 1;
         if self.retries > 10 {

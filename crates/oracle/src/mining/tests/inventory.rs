@@ -247,7 +247,7 @@ fn safe_end_depends_on_capture_mode_and_role() {
     assert_eq!(end(Asked::online(at(100), 1), &behind, false), Scn(300));
 }
 
-/// The combination of copies in which a redo log exists in the test's catalog.
+/// The copies (archived, online or deleted) in which a redo log exists in the test database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Copies {
     None,

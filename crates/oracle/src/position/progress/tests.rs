@@ -196,8 +196,8 @@ fn commit_of_a_released_transaction_is_an_error() {
     assert_eq!(refused, Err(Code::OrphanReleaseViolation));
 }
 
-/// Checks that a restart accepts an earlier commit that it rereads, although a later transaction
-/// reused the same key and was discarded.
+/// Checks that a restart can reread an acknowledged commit, even if a later transaction with the
+/// same ID was discarded.
 #[test]
 fn earlier_commit_with_the_key_of_a_released_transaction_passes() {
     let mut progress = start(first(1), 1);

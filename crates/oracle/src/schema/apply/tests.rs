@@ -87,8 +87,11 @@ fn unchanged_layout_creates_no_version() {
     assert_eq!(bench.current(), Some(1));
 }
 
-/// Checks mining that lags two DDL statements behind the dictionary. The first statement yields an
-/// inexact table version with the effect of both, and the second makes the version exact.
+/// Checks the case in which the data dictionary already reflects two DDL statements that have not
+/// been mined.
+///
+/// Mining the first statement creates a table version that includes both changes and is marked as
+/// inexact. Mining the second statement makes the version exact.
 #[test]
 fn a_dictionary_that_is_ahead_gives_an_inexact_version_until_it_is_caught_up() {
     let mut bench = Bench::new();

@@ -1,4 +1,5 @@
-//! Splits the unjournaled part of a transaction into chunks.
+//! Splits the changes of an open transaction that are not yet in the journal topic into
+//! size-limited records (chunks).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Loads the journal at task start, in two passes over its topic. The first pass finds the valid
-//! chunks, and the second returns their frames, one chunk at a time.
+//! Loads open transactions from the journal topic at task start. A first pass over the topic finds
+//! the valid records. A second pass decodes their changes, one record at a time.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -73,8 +73,8 @@ pub struct Returning {
     pub changes: u64,
 }
 
-/// The journal chunks that are valid for the stored position. The plan returns the changes and undo
-/// rows of these chunks during the second pass over the journal topic.
+/// The result of the first pass over the journal topic: the records that a restart needs. It is
+/// used in the second pass to decode the changes and undo rows of those records.
 #[derive(Debug)]
 pub struct JournalPlan {
     /// Valid chunks that have not been read yet.
@@ -111,8 +111,8 @@ impl JournalIndex {
         Ok(())
     }
 
-    /// Determines which chunks are valid for this position. `now` restarts the transactions'
-    /// journaling timers.
+    /// Determines which records of the journal topic a restart from the stored position needs.
+    /// `now` is used as the time at which each restored transaction was last journaled.
     ///
     /// # Errors
     /// Fails with CDC-4002 if a transaction has a missing chunk.
@@ -147,7 +147,8 @@ impl JournalIndex {
 }
 
 impl JournalPlan {
-    /// Returns the counter for the reason why a chunk is stale, or `None` if the chunk is valid.
+    /// Returns the counter in `StaleChunks` for the reason why a journal record is obsolete.
+    /// Returns `None` if the record is still needed.
     fn staleness(
         &mut self,
         key: &ChunkKey,
@@ -205,10 +206,11 @@ impl JournalPlan {
         Ok(())
     }
 
-    /// Returns tombstones for the journal chunks that are no longer needed.
+    /// Returns tombstones for the journal records that are no longer needed.
     ///
-    /// The task must emit these tombstones first, with the position that it loaded at startup. They
-    /// must precede every record whose position has this run's journal generation.
+    /// The task must emit these tombstones before any other record, with the position that it
+    /// loaded at startup. Storing a position of the new run first could make the obsolete records
+    /// appear valid.
     pub fn tombstones(&self) -> &[JournalRecord] {
         &self.tombstones
     }
@@ -314,14 +316,15 @@ const fn place(point: RedoPoint) -> (Scn, Option<RedoAddress>) {
     (point.scn, point.address)
 }
 
-/// Returns true if a restart reads all rows of a journal chunk from the redo again.
+/// Returns true if a journal record (chunk) is not needed, because a restart reads all of its rows
+/// from the redo again.
 ///
-/// Without a redo address, SCNs can prove this only for a whole transaction. No row is older than
-/// the transaction's START row, or than its first row if no START row was read.
+/// If the restart resumes from an SCN without a redo address, this holds only if the whole
+/// transaction began at or after that SCN. A transaction begins at its START row, or at its first
+/// row if no START row was read.
 ///
-/// A transaction that began before the resume point may have redo that reached the log late, with
-/// an earlier SCN. The chunks of such a transaction are therefore restored, and their rows are
-/// skipped when they are mined again.
+/// An older transaction may have rows that were written late with a lower SCN, which the restart
+/// would miss. Its chunks are therefore restored, and any rows that are mined again are skipped.
 fn is_mined_again(head: &ChunkHead, resume: &RedoPoint) -> bool {
     match head.first.address.zip(resume.address) {
         Some((first, resume)) => first >= resume,
@@ -334,8 +337,8 @@ fn began(head: &ChunkHead) -> Scn {
     head.start.as_ref().map_or(head.first_captured.scn, |start| start.at.scn)
 }
 
-/// Extends the range of redo that was restored from the journal, in the frame's thread, to include
-/// this change or undo row.
+/// Records that a change or undo row was restored from the journal topic, so that it is skipped if
+/// it is read from the redo again.
 fn restore(restored: &mut BTreeMap<RedoThread, Restored>, frame: &Frame) {
     let Some(address) = end(frame).address.or(begin(frame).address) else { return };
     let new = Restored { through: address, rows: 0 };

@@ -123,8 +123,8 @@ pub enum End {
 struct Ended {
     end: End,
     chunks: Vec<u64>,
-    /// The redo positions from which a restart must reread this transaction, for as long as its
-    /// chunks remain in the journal.
+    /// The redo positions from which a restart must read this finished transaction. They apply
+    /// until its records have been deleted from the journal topic.
     bounds: Vec<RedoPoint>,
 }
 
@@ -262,9 +262,8 @@ impl Journal {
         tombstones.collect()
     }
 
-    /// Returns the points from which a restart must read ended transactions that still have journal
-    /// chunks. The position must not pass these points, although the transactions have left the
-    /// buffer.
+    /// Returns the redo positions that a restart needs for finished transactions whose records are
+    /// still in the journal topic. The stored offset must not advance past these positions.
     pub fn open_bounds(&self) -> impl Iterator<Item = RedoPoint> + '_ {
         self.ended.values().flat_map(|ended| ended.bounds.iter().copied())
     }

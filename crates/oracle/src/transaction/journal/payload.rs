@@ -1,5 +1,5 @@
-//! The binary payload of a chunk: its frames and the tables that they name, so that each chunk is
-//! self-contained.
+//! The binary payload of a journal record. It contains encoded changes and undo rows together with
+//! their table names, so that each record can be decoded on its own.
 
 use super::record::{ChunkHead, ChunkKey, damaged};
 use crate::transaction::spill::frame::{Frame, TableDictionary};

@@ -50,8 +50,8 @@ pub struct LobAssembler {
 #[derive(Debug, Default)]
 struct Assembly {
     open: Option<OpenChange>,
-    /// The last row that selected a locator (a large object's handle). It is kept while only large
-    /// object rows follow it.
+    /// The most recent redo row that selected a large object's locator (its handle). The following
+    /// `DBMS_LOB` calls refer to that object. Any other kind of row clears this field.
     locator: Option<Locator>,
 }
 
@@ -70,8 +70,8 @@ struct Located {
     /// The change to start assembling if the row does not belong to the one in progress.
     change: Change,
     head: Option<LobHead>,
-    /// Whether the row must belong to the change being assembled. That is the case if an earlier
-    /// row already used its locator, so that it cannot start a new change.
+    /// Whether this redo row can only extend the change being assembled and cannot start a new one.
+    /// This is true if an earlier redo row already used the same large object locator.
     must_join: bool,
 }
 
@@ -120,10 +120,10 @@ impl LobAssembler {
         self.transactions.entry(key).or_default().lob(piece, keeping)
     }
 
-    /// Handles a redo row that ends a statement. If the row may belong to the change being
-    /// assembled, finishes and returns that change.
+    /// Handles a redo row that marks the end of a statement that wrote large objects. Returns the
+    /// assembled change if the row may belong to it.
     ///
-    /// The returned change covers exactly one statement, so one undo row removes it.
+    /// The returned change covers exactly one SQL statement, so a single undo row reverses it.
     pub(crate) fn end(
         &mut self,
         key: TransactionKey,
@@ -285,7 +285,8 @@ impl Locator {
     }
 }
 
-/// Returns `own`, or `other` if `own` is the placeholder ROWID.
+/// Returns the ROWID `own`, unless it is LogMiner's placeholder for an unknown ROWID. In that case,
+/// returns `other`.
 fn row_id(own: Box<str>, other: &str) -> Box<str> {
     if is_placeholder(&own) { other.into() } else { own }
 }

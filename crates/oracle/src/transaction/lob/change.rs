@@ -12,9 +12,9 @@ const STRING_MAX_BYTES: u64 = 4 * 32_767;
 /// The amount of large object content that is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ContentLimit {
-    /// No content.
+    /// The large object's content is not kept in memory at all.
     Nothing,
-    /// Values up to this many bytes.
+    /// The content of a large object is kept if it has at most this many bytes.
     UpTo(u64),
 }
 
@@ -45,7 +45,8 @@ struct WrittenLob {
 }
 
 impl OpenChange {
-    /// Opens a change for a row with a placeholder ROWID.
+    /// Starts assembling a change from an INSERT or UPDATE whose large object values and real ROWID
+    /// follow in later redo rows.
     pub(crate) fn row(piece: RowPiece, keeping: ContentLimit) -> Self {
         let RowPiece { change, before, after, lobs } = piece;
         Self { change, before, after, set: lobs, written: Vec::new(), begun: None, keeping }
@@ -153,7 +154,8 @@ impl OpenChange {
         &mut self.written[place]
     }
 
-    /// Returns a large object's content before its first piece.
+    /// Returns the initial content of a large object column, to which the writes in the following
+    /// redo rows are applied.
     fn base(&self, target: &LobTarget) -> LobContent {
         let set = self.set.iter().find(|set| set.target.column == target.column);
         match set {

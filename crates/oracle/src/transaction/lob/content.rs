@@ -16,8 +16,8 @@ pub(crate) enum LobContent {
     Text(KnownRanges<Characters>),
     /// A BLOB.
     Bytes(KnownRanges<Vec<u8>>),
-    /// The content exceeds the size limit and was discarded. Only the written ranges are tracked,
-    /// to determine whether the value would have been complete.
+    /// The large object exceeds the size limit, so its content was discarded. The written ranges
+    /// are still tracked, to tell an oversized value from an incomplete one.
     TooLarge(KnownRanges<Blank>),
     /// An XML document or extended string whose last piece has not arrived.
     Appending(Appended),
@@ -151,7 +151,8 @@ impl LobContent {
         known.unwrap_or(LobValue::Unavailable)
     }
 
-    /// Discards the content if an edit would pad or erase more than `limit` characters or bytes.
+    /// Discards a large object's content before an edit that would fill more than `limit`
+    /// characters or bytes with blanks. This avoids allocating an oversized value.
     fn with_room(self, edit: &LobEdit, limit: u64) -> Self {
         let filled = match &self {
             Self::Text(ranges) => filled(ranges, edit),
@@ -233,7 +234,8 @@ fn octets(data: LobData) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Returns the length of data whose content is not kept.
+/// Returns a placeholder that records only the length of `data`, for a large object whose content
+/// is not kept.
 fn blank(data: LobData) -> Result<Blank, String> {
     Ok(match data {
         LobData::Text(text) => Blank(Characters::from(text).units()),

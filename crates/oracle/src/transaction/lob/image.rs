@@ -1,4 +1,5 @@
-//! The column values that identify a row, used to match the pieces of that row.
+//! Column values that identify a table row. They are used to decide whether a large object write
+//! belongs to a given row change.
 
 /// The value of a column that is not a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]

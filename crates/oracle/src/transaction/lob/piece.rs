@@ -50,8 +50,8 @@ pub struct LobAssignment {
     pub value: LobLiteral,
 }
 
-/// An INSERT or UPDATE of a table with large objects, as input for assembling a change. An undo row
-/// is never a `RowPiece`; it finishes the change being assembled instead.
+/// A parsed INSERT or UPDATE on a table with large object columns. Later redo rows may add large
+/// object values to it. Undo rows are never represented by this type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowPiece {
     /// The change made from this row.
@@ -76,8 +76,8 @@ pub struct LobHead {
 /// A `LOB_WRITE`, `LOB_TRIM`, `LOB_ERASE` or locator row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LobPiece {
-    /// The change to start if this redo row does not belong to the change being assembled. It is an
-    /// UPDATE whose SQL is the PL/SQL block and whose ROWID is the one that LogMiner reported.
+    /// The UPDATE to create if this redo row starts a new change instead of continuing the current
+    /// one. Its SQL is the row's PL/SQL block, and its ROWID is the one that LogMiner reported.
     pub change: Change,
     /// The large object that the PL/SQL block writes. `None` for a `DBMS_LOB` call that relies on
     /// the preceding locator row, and for a locator row without SQL.

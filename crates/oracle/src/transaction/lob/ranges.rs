@@ -46,8 +46,10 @@ impl<R: Run> KnownRanges<R> {
         self.length = self.length.map(|length| length.max(end));
     }
 
-    /// Applies `DBMS_LOB.TRIM`. The database rejects a trim beyond the end, so a shorter known
-    /// length must have been wrong. All known content is then discarded.
+    /// Applies `DBMS_LOB.TRIM`, which shortens the large object to `length`.
+    ///
+    /// If `length` exceeds the tracked length, all tracked content is discarded. Oracle rejects
+    /// such a trim, so the tracked length must have been wrong.
     pub(crate) fn trim(&mut self, length: u64) {
         if self.length.is_some_and(|known| known < length) {
             self.runs.clear();

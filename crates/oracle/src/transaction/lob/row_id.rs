@@ -5,7 +5,8 @@
 
 use crate::RedoPoint;
 
-/// The `ROW_ID` of a row whose slot in its block was not yet known when its redo was written.
+/// The placeholder that LogMiner reports as `ROW_ID` if the row's location was not yet known when
+/// the redo was written.
 pub const PLACEHOLDER: &str = "AAAAAAAAAAAAAAAAAA";
 
 /// The digits of a ROWID.
@@ -14,7 +15,8 @@ const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz
 /// The number of digits at the start of a ROWID that hold the data object number.
 const OBJECT_DIGITS: usize = 6;
 
-/// Returns true if a `ROW_ID` names no file, block or row, whatever its object number is.
+/// Returns true if a `ROW_ID` is LogMiner's placeholder for an unknown row location. The object
+/// number at the start of the ROWID is ignored.
 pub fn is_placeholder(row_id: &str) -> bool {
     row_id.get(OBJECT_DIGITS..) == PLACEHOLDER.get(OBJECT_DIGITS..)
 }

@@ -211,8 +211,8 @@ fn put_frame(out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     header[8..].copy_from_slice(&crc_fast::crc32_iscsi(payload).to_le_bytes());
 }
 
-/// The leading fields of an encoded change or undo row, which identify the change. Undo rows are
-/// matched by these fields without decoding the rest.
+/// The first fields of an encoded change or undo row. They suffice to match an undo row to its
+/// change, so the remaining fields need not be decoded.
 pub(crate) struct Head<'a> {
     pub(crate) is_undo: bool,
     pub(crate) verb: Verb,

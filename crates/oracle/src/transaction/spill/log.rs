@@ -35,8 +35,8 @@ pub(crate) struct FrameLog {
     changes: u64,
     undos: u64,
     longest: u64,
-    /// The start of each block in which the log is read backwards, except the first block, which
-    /// starts at 0.
+    /// The starting points that divide the transaction's log into blocks, so that it can be read
+    /// backwards one block at a time. The first block starts at 0 and is not listed.
     blocks: Vec<BlockStart>,
 }
 

@@ -125,7 +125,8 @@ enum ModelUndoState {
 struct Model {
     changes: Vec<(Change, ModelUndoState)>,
     unmatched: u64,
-    /// ROWID of the newest change, if the last event undid it only partly (downgraded it).
+    /// The ROWID of the newest change, if the last event was an undo that left the change in place
+    /// with unavailable large object values.
     downgraded: Option<Box<str>>,
     /// The changes and undo rows added since the last write to the journal.
     frames: Vec<Frame>,

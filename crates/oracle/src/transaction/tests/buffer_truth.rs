@@ -55,8 +55,8 @@ struct Done {
 #[derive(Clone, Copy, PartialEq)]
 struct Row {
     id: u8,
-    /// Whether the row has large objects. Such rows are written only by `DBMS_LOB` calls, because
-    /// after a partial undo an earlier UPDATE cannot be distinguished from a call.
+    /// Whether the table row has large objects. The test changes such rows only with `DBMS_LOB`
+    /// calls, because an undo of an UPDATE could not be told apart from an undo of a call.
     has_lobs: bool,
 }
 

@@ -163,7 +163,6 @@ fn read(mut plan: JournalPlan, records: &[JournalRecord]) -> (Vec<u64>, Journal)
     (blocks, plan.into_journal(settings(1), GENERATION + 1).unwrap())
 }
 
-/// Returns a copy of the record with a modified key.
 fn under(record: &JournalRecord, change: impl FnOnce(&mut ChunkKey)) -> JournalRecord {
     let mut key = ChunkKey::decode(&record.key).unwrap();
     change(&mut key);

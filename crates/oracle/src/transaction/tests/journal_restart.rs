@@ -19,8 +19,8 @@ enum Event {
     Stored(Index),
 }
 
-/// A run that ends in a crash: its events, how many of its records were appended, and which
-/// position was stored.
+/// A simulated task run that ends in a crash. It specifies the run's events, the number of records
+/// that reached the topic, and the position that was stored.
 #[derive(Clone, Debug)]
 struct Run {
     events: Vec<Event>,
@@ -98,7 +98,8 @@ impl Cluster {
         task
     }
 
-    /// Keeps the records that a crashed task appended, and the position that it stored.
+    /// Saves the state that survives a simulated crash: the records that reached the topic, and the
+    /// stored position.
     fn keep(&mut self, number: usize, task: &Task, appended: usize, stored: usize) {
         for (given, place) in task.given[..appended].iter().zip(0..) {
             match &given.record {

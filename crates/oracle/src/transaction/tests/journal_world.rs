@@ -39,7 +39,6 @@ pub(crate) enum Action {
     Rollback,
 }
 
-/// A row of the redo.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
     pub(crate) key: TransactionKey,
@@ -78,7 +77,7 @@ struct Mark {
     of: u64,
 }
 
-/// A simplified position.
+/// A simplified source position for the simulated task in the journal tests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Position {
     pub(crate) generation: u64,
@@ -145,7 +144,8 @@ pub(crate) enum Record {
     Journal(JournalRecord),
 }
 
-/// Switches that break individual rules, to show that each rule is needed.
+/// Switches that each disable one of the journal's crash-safety rules. Tests use them to show that
+/// every rule is necessary.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Broken {
     pub(crate) counts_chunks_at_once: bool,

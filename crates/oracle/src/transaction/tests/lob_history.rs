@@ -13,7 +13,8 @@ use crate::transaction::lob::piece::LobEdit;
 use crate::transaction::lob::row_id::PLACEHOLDER;
 use crate::{Change, LobValue};
 
-/// A statement on one of two rows, and one of two columns.
+/// A test statement that affects one large object. The test table has two rows with two large
+/// object columns each.
 #[derive(Clone, Debug)]
 enum Statement {
     /// Sets a value through a bind variable. `is_basic` selects BasicFile storage.

@@ -160,8 +160,8 @@ pub(crate) fn give(assembler: &mut LobAssembler, row: Row, block: u64) -> Vec<Ch
     }
 }
 
-/// Formats a change on one line: verb, block, ROWID, and each large object with the block of its
-/// last row.
+/// Formats a change on one line for assertions. The line has the operation, redo block and ROWID,
+/// followed by each large object value and the redo block of its last piece.
 pub(crate) fn line(change: &Change) -> String {
     let verb = format!("{:?}", change.verb).to_lowercase();
     let block = |point: RedoPoint| point.scn.0;

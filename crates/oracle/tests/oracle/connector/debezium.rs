@@ -1,4 +1,4 @@
-//! Debezium's formats and column keys, over a simulated database.
+//! Tests of Debezium's record formats and `column.*` settings against a simulated database.
 
 use highwater_cdc::debezium::keys::DEFAULTS;
 use highwater_cdc::encode::JSON_CONVERTER;
@@ -26,7 +26,8 @@ fn bench(sessions: Arc<dyn Sessions>, path: RecordPath, more: &[(&str, &str)]) -
     bench
 }
 
-/// Returns all records from a start at `offset`, while the database performs more actions.
+/// Starts the connector at `offset`, runs more activity on the simulated database, and returns all
+/// delivered records.
 async fn run(
     bench: &Bench,
     offset: Option<SourceOffset>,

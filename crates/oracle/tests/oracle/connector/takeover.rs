@@ -1,4 +1,5 @@
-//! A takeover from a connector whose position has passed the start of open transactions.
+//! Tests of taking over another connector's offset when that offset is already past the start of
+//! some open transactions.
 
 use highwater_oracle::RedoThread;
 
@@ -9,8 +10,8 @@ const CHECK: &str = "cdc.takeover.check.transactions";
 /// The state of a database when the previous connector stopped.
 struct Handover {
     simulation: Simulation,
-    /// An offset that resumes before the start of every open transaction. It acknowledges the same
-    /// commits as `journaled`.
+    /// An offset from which a restart reads every open transaction from its beginning. It marks the
+    /// same commits as delivered as the `journaled` offset does.
     complete: SourceOffset,
     /// The position of a connector that has copied every open transaction to its journal.
     journaled: SourceOffset,

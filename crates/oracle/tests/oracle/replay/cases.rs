@@ -201,10 +201,10 @@ fn reread_savepoint_rollback_closes_no_later_lob_change() {
     });
 }
 
-/// Checks that a redo row of a dropped object ends the mining step, whether LogMiner uses the
-/// online dictionary or a dictionary from the redo.
+/// Checks that a mining step stops at a redo row of a dropped object, with both the current
+/// dictionary and a dictionary from the redo.
 ///
-/// The step used to omit that row when it was repeated. A later row that reached the log late then
+/// In an earlier bug, repeating the step omitted that row. A following row with a lower SCN then
 /// moved the cursor past the omitted row.
 #[test]
 fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
@@ -245,8 +245,11 @@ fn row_of_a_dropped_object_ends_the_step_with_both_dictionaries() {
     assert_eq!(checker::judge(&Run::of(&plan), &plan), Ok(()));
 }
 
-/// Checks that a restart from a position without a redo address ignores an unacknowledged journal
-/// chunk. Using the chunk dropped the rows of an earlier transaction with the same ID.
+/// Checks that a restart ignores an unacknowledged journal record if the stored position has no
+/// redo address.
+///
+/// In an earlier bug, the record was restored, and the rows of an older transaction with the same
+/// ID were lost.
 #[test]
 fn chunks_after_a_position_without_an_address_are_mined_again() {
     use Quirk::*;

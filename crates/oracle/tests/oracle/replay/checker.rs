@@ -60,11 +60,11 @@ pub(crate) fn may_stop(failure: &OracleError, run: &Run, plan: &Plan) -> bool {
     has_definitions && (is_unknown || is_unseen_column && skipped_its_ddl(failure, run))
 }
 
-/// Returns true if the error names a column whose ADD statement was skipped when an operator moved
-/// the offset forward.
+/// Returns true if the engine failed on a column whose `ADD` statement was skipped when the offset
+/// was moved forward.
 ///
-/// If another DDL statement follows, neither the stored layout nor the dictionary describes the
-/// rows between the two statements.
+/// That failure is expected if the table is altered again later. Neither the stored table
+/// definition nor the data dictionary then matches the rows between the two statements.
 fn skipped_its_ddl(failure: &OracleError, run: &Run) -> bool {
     let skip = run.edited.as_ref().filter(|edited| edited.intent == Intent::SkipForward);
     let (Some(skip), Some(column)) = (skip, failure.what.split('"').nth(1)) else { return false };
@@ -114,7 +114,8 @@ fn judge_lanes(run: &Run, plan: &Plan) -> Result<(), String> {
 enum ExpectedOutcome {
     Nothing,
     Whole,
-    /// Any part is acceptable, because an offset edit split the transaction.
+    /// Any subset of the transaction's changes may be delivered, because the offset was moved to a
+    /// point inside the transaction.
     Any,
 }
 

@@ -175,9 +175,9 @@ fn a_table_that_was_renamed_before_it_was_looked_up_stops_the_task() {
 pub(crate) struct Watched {
     session: SimSession,
     is_alive: bool,
-    /// Changes each row.
+    /// A function that the test applies to each redo row before the engine sees it.
     rewrite: fn(&mut RedoRow),
-    /// Changes each layout.
+    /// A function that the test applies to each table definition before the engine sees it.
     pub(crate) relayout: fn(&mut TableLayout),
     /// Whether the dictionary lists only one object per table.
     pub(crate) hides_partitions: bool,

@@ -22,7 +22,8 @@ pub(crate) enum Intent {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Edit {
     pub(crate) intent: Intent,
-    /// Distance by which the offset's SCN is moved, as a percentage of the maximum.
+    /// The distance by which the test moves the offset's SCN, as a percentage of the largest
+    /// possible move.
     pub(crate) reach: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Ids in table descriptions, and the structured form of DDL records.
+//! Tests of the table and column ids in table descriptions, and of the structured schema changes in
+//! DDL records.
 
 use highwater_connector::{RecordKind, TableDescription, TableIdentity};
 use highwater_oracle::engine::EngineStart;

@@ -78,8 +78,8 @@ pub(crate) enum Reads {
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) settings: SimulationSettings,
-    /// Scale of the workload. A quarter of this many actions run before the first start, and about
-    /// twice this many in total.
+    /// The size of the simulated workload. The database runs a quarter of this number of actions
+    /// before the engine first starts, and about twice this number in total.
     pub(crate) actions: u64,
     /// Number of database actions between two iterations of the engine's loop.
     pub(crate) pace: u64,
@@ -138,7 +138,8 @@ pub(crate) struct Run {
 /// A restart of the engine during a test run.
 #[derive(Clone, Debug)]
 pub(crate) struct Restart {
-    /// The ranges of log records that the restart's position covers.
+    /// The index ranges of the delivered records that were acknowledged at this restart, and so
+    /// must not be delivered again.
     pub(crate) covered: Vec<Range<usize>>,
     /// Index of the first log record written after the restart.
     pub(crate) begins: usize,
@@ -372,8 +373,10 @@ impl Run {
         Ok(engine.progress().journaled_transactions)
     }
 
-    /// Returns true if the workload may end here. A run that reads tables must not end at the SCN
-    /// of a DDL statement, because a table cannot be read as of the SCN before a DDL on it.
+    /// Returns true if the simulated workload may stop at the current SCN.
+    ///
+    /// A test that reads tables must not stop at a DDL statement, because Oracle cannot read a
+    /// table as of an SCN before its last DDL.
     fn is_readable(&self, plan: &Plan) -> bool {
         let is_now = |ddl: &DdlStatement| ddl.at.scn == self.simulation.scn();
         self.simulation.is_readable()

@@ -38,8 +38,11 @@ impl Wire {
     pub(crate) const SOUND: Self = Self { profile: Profile::V23, faults: Vec::new(), threads: 1 };
 }
 
-/// Makes the generated plans connect through the real driver and a protocol server. Fault rates are
-/// reduced, because one engine call then makes several simulation calls.
+/// Changes the generated test plans to connect through the real driver and a simulated Oracle
+/// server.
+///
+/// Fault rates are reduced, because each engine call then causes several calls to the simulation,
+/// each of which can fail.
 pub(crate) fn wired(
     plans: impl Strategy<Value = Plan>,
     threads: u32,

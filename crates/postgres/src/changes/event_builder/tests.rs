@@ -1,5 +1,5 @@
-//! Tests the event builder on simulated histories. After any crash, exactly the records after the
-//! stored offset are produced again.
+//! Tests the event builder on simulated sequences of transactions. After any crash, it must produce
+//! again exactly the records that follow the stored offset.
 
 use highwater_connector::{
     Generation, OtherKey, RecordKind, Routing, SourceOffset, TableDescription,
@@ -67,8 +67,8 @@ fn engine(offset: &StoredOffset) -> EventBuilder {
     engine_with(offset, Vec::new())
 }
 
-/// Returns the Relation message of table `t<table>`, with an id and `width` more columns. `t0` is
-/// not captured.
+/// Returns the Relation message for the test table `t<table>`, which has an id column and `width`
+/// further columns. The table `t0` is not captured.
 fn relation(table: u32, width: u32) -> Message {
     let column = |n: u32| RelationColumn {
         key: n == 0,
@@ -321,14 +321,15 @@ fn oversized_row_fails_only_in_a_captured_table() {
     assert!(cut(0).is_ok());
 }
 
-/// One change of a history.
+/// One change within a simulated transaction.
 #[derive(Clone, Debug)]
 enum Step {
     Insert(u32),
     Delete(u32),
     Rekey(u32),
     Truncate,
-    /// Sets a table's number of extra columns. Its next row reveals the change.
+    /// Changes the number of columns of a table. The stream shows the new columns with the table's
+    /// next row.
     Widen(u32, u32),
 }
 
@@ -343,7 +344,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Transactions, each a list of changes; positions grow by ten.
+/// A simulated sequence of transactions, each given as a list of changes.
 type History = Vec<Vec<Step>>;
 
 fn history() -> impl Strategy<Value = History> {
@@ -354,8 +355,10 @@ fn commit_lsn(n: usize) -> u64 {
     100 + 10 * u64::try_from(n).unwrap()
 }
 
-/// Returns the messages that a server sends from `from` on. In each session, a Relation message
-/// precedes the first row that uses it.
+/// Returns the pgoutput messages that a server would send for `history` when replication starts at
+/// `from`.
+///
+/// As on a real server, a Relation message precedes the first row that needs it.
 fn sent(history: &History, from: Lsn) -> Vec<Message> {
     let mut widths = [0_u32; 3];
     let mut told = [None; 3];
@@ -410,7 +413,6 @@ fn sent(history: &History, from: Lsn) -> Vec<Message> {
 proptest! {
     #![proptest_config(highwater_testkit::config(1_000))]
 
-    /// The central property, for any history, any crash points and any stored offset.
     #[test]
     fn restart_produces_exactly_the_remaining_records(
         routing in prop_oneof![Just(trail()), Just(tables())],
@@ -468,7 +470,10 @@ proptest! {
         prop_assert_eq!(descriptions, first);
     }
 
-    /// Record identities are unique, and their text sorts in record order (rule P5).
+    /// Checks that each record has a unique id, and that sorting the ids as text gives the order of
+    /// the records.
+    ///
+    /// See rule P5 in `docs/reference/invariants.md`.
     #[test]
     fn identities_are_in_order(
         routing in prop_oneof![Just(trail()), Just(tables())],

@@ -1,4 +1,5 @@
-//! Finds the table version of a relation's rows, and announces a new one before the first of them.
+//! Chooses the schema version for each streamed row, and emits a new version before the first row
+//! that uses it.
 
 use std::sync::Arc;
 
@@ -20,24 +21,28 @@ use crate::schema::table_schema::{Definition, Table, TableFacts};
 use crate::tracking::evidence::Evidence;
 use crate::tracking::state::{TableState, UsedLabel};
 
-/// The stored table descriptions that apply at one event of a transaction.
+/// The stored schema versions of a table that are relevant to one change event.
 struct Stored {
-    /// The description that consumers have before the event.
+    /// The table schema that consumers last received before this change event.
     previous: Option<Arc<TableDescription>>,
-    /// The table's description that begins exactly at this event, if an earlier run of the task
-    /// stored one.
+    /// The schema version that starts at this change event, if the task stored one before a
+    /// restart.
     begun: Option<Arc<TableDescription>>,
-    /// Whether Highwater 0.2.0 stored a description, without ids, that begins exactly at this
-    /// event.
+    /// Whether Highwater 0.2.0 stored a schema version that starts at this change event. That
+    /// release stored no table or column ids.
     is_released: bool,
-    /// Whether an earlier run delivered the event. Its decisions must then be repeated, although
-    /// the catalog has moved on, or the rest of the transaction would be numbered differently.
+    /// Whether this change event was already delivered before a restart.
+    ///
+    /// If so, the table's stored schema is used instead of the current catalog. A different schema
+    /// could add a `ddl` event, which would renumber the later events of the transaction.
     is_replayed: bool,
 }
 
 impl EventBuilder {
-    /// Finds the table's current version. A new version is described first, and on a trail a DDL
-    /// record announces it.
+    /// Returns the table's schema version for the current change.
+    ///
+    /// If the schema has changed, appends a record that stores the new version. If all tables share
+    /// one topic (the trail), also appends a `ddl` record.
     pub(super) fn resolve(
         &mut self,
         oid: u32,
@@ -111,7 +116,8 @@ impl EventBuilder {
         Ok(table)
     }
 
-    /// Notes the enum labels of a new row that the table's changes have not carried before.
+    /// Records the enum labels that `row` uses for the first time in this table, so that a later
+    /// catalog check can detect renamed labels.
     pub(super) fn note_labels(&mut self, oid: u32, table: &Table, row: &Tuple, commit: Commit) {
         for (index, enum_type) in &table.enums {
             let Some(Cell::Text(text)) = row.0.get(*index) else { continue };
@@ -148,8 +154,11 @@ impl Stored {
         }
     }
 
-    /// Returns the description that an earlier run of the task used at this event, if it has ids
-    /// and the same table and column names as the relation.
+    /// Returns the schema version that this change event used when it was first delivered, before a
+    /// restart.
+    ///
+    /// Returns `None` if that version has no table id, or if its table name or column names differ
+    /// from those in the Relation message.
     fn repeated(&self, known: &KnownRelation) -> Option<&TableDescription> {
         let used =
             self.begun.as_deref().or(self.previous.as_deref().filter(|_| self.is_replayed))?;
@@ -159,8 +168,8 @@ impl Stored {
         Some(used).filter(|used| is_same && used.identity.id.is_some())
     }
 
-    /// Returns true if a schema change is emitted as a `ddl` event, and so takes an event index in
-    /// its transaction.
+    /// Returns true if a schema change must be emitted as a `ddl` event. Such an event is numbered
+    /// together with the row events of its transaction.
     fn is_event(&self, relation: &Relation, change: &SchemaChange) -> bool {
         let previous = self.previous.as_ref().filter(|previous| previous.table == change.table);
         let has_same_columns = previous.is_some_and(|previous| {
@@ -182,15 +191,19 @@ impl Stored {
     }
 }
 
-/// The key columns to use for a table whose Relation message marks no columns as its key.
+/// The record key of a table whose Relation message does not identify the key, as under `REPLICA
+/// IDENTITY FULL`.
 struct Key {
     columns: Option<Vec<String>>,
-    /// The transaction from which the catalog's key applies, if an older key is used until then.
+    /// The id of the transaction that changed the table's key. Set while the stream is still
+    /// delivering older changes, which use the previous key.
     pending: Option<u32>,
 }
 
-/// Chooses the key columns for a relation's rows in `commit`. Under `REPLICA IDENTITY FULL` the key
-/// comes from the current catalog, but a transaction that predates a new key keeps the old key.
+/// Chooses the key columns for the rows that the transaction `commit` changed in a table.
+///
+/// Under `REPLICA IDENTITY FULL` the key is taken from the current catalog. If the key was changed
+/// after this transaction, the previous key is used instead.
 fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Commit) -> Key {
     let KnownRelation { relation, facts, .. } = known;
     let has_new_key = delivery.tracker.checked(relation.oid).is_some_and(|state| {
@@ -211,9 +224,10 @@ fn key(delivery: &Delivery, known: &KnownRelation, stored: &Stored, commit: Comm
     Key { columns, pending }
 }
 
-/// Returns the partitioned tables above a relation's table. Each keeps its name from the previous
-/// description, because the stream does not show a parent's rename, and the cached catalog facts
-/// may be older than the last catalog check.
+/// Returns the partitioned tables that contain a streamed partition.
+///
+/// The parents' names come from the previous schema version. The stream does not report the rename
+/// of a parent, and the cached catalog data may be out of date.
 fn parents(delivery: &Delivery, known: &KnownRelation, stored: &Stored) -> Vec<Parent> {
     let (prefix, facts) = (&delivery.tracker.header().id_prefix, &known.facts.table);
     let previous = stored.previous.as_ref().map(|previous| &previous.identity.parents);

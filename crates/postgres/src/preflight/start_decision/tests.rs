@@ -1,4 +1,6 @@
-//! One test for each cell of the matrix in rule P3.
+//! Tests how the task starts for each combination of stored offset and replication slot state.
+//!
+//! See rule P3 in `docs/reference/invariants.md`.
 
 use super::*;
 use crate::offset::Partial;

@@ -1,4 +1,6 @@
-//! Rows that cannot be delivered, and operations that are not wanted (rules R5 and R2).
+//! Tests rows that cannot be delivered, and operations that the configuration skips.
+//!
+//! See rules R5 and R2 in `docs/reference/invariants.md`.
 
 use highwater_connector::Retry;
 use highwater_postgres::code;

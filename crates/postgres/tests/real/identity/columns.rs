@@ -1,4 +1,5 @@
-//! A column keeps its id where the catalog proves it. Otherwise its table is read again.
+//! Tests column ids after DDL. A column must keep its id if the catalog identifies it with
+//! certainty. Otherwise its table must get a new snapshot.
 
 use super::{FAIL, FOLLOW, streaming};
 

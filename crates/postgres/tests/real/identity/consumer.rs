@@ -1,4 +1,5 @@
-//! A consumer that keeps tables by their ids, and changes their shape only at `ddl` records.
+//! A test consumer that identifies tables and columns by id, and alters its tables only when it
+//! receives a `ddl` record.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -14,7 +15,7 @@ type Tables = BTreeMap<String, Vec<Value>>;
 struct Table {
     name: String,
     columns: Vec<Column>,
-    /// The values by column id, under the row's key.
+    /// The table's rows by key. Each row maps column ids to values.
     rows: BTreeMap<i64, Map<String, Value>>,
 }
 

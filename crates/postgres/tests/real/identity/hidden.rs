@@ -1,4 +1,6 @@
-//! A hidden column stays hidden under any name (rule R10).
+//! Tests that an excluded or masked column stays excluded or masked after it is renamed.
+//!
+//! See rule R10 in `docs/reference/invariants.md`.
 
 use super::{ALL_TABLES, Setting, streaming};
 

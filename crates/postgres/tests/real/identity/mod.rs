@@ -1,4 +1,6 @@
-//! Tables and columns keep their identity through migrations (rules R7, R9 and R10).
+//! Tests that tables and columns keep their ids through schema migrations.
+//!
+//! See rules R7, R9 and R10 in `docs/reference/invariants.md`.
 
 mod columns;
 mod consumer;
@@ -20,8 +22,8 @@ const FOLLOW: Setting = ("consumers.follow.ids", "true");
 const FAIL: Setting = ("table.change.handling.mode", "fail");
 const VIA_ROOT: Setting = ("publish.via.partition.root", "true");
 
-/// Starts a connector that checks the catalog only at a start and for a barrier, or when the stream
-/// shows something new.
+/// Starts a connector without periodic catalog checks. It still checks the catalog at startup, on
+/// request, and when the stream shows an unknown table or column.
 async fn streaming(schema: &str, settings: &[(&str, &str)]) -> Rig {
     let mut rig = Rig::watchful(schema, settings).await;
     rig.set("slot.watch.interval.ms", "3600000").barrier().await;
@@ -29,7 +31,7 @@ async fn streaming(schema: &str, settings: &[(&str, &str)]) -> Rig {
 }
 
 impl Rig {
-    /// Runs the connector until it has passed a new barrier.
+    /// Asks the connector to catch up with the database, and polls until it has.
     async fn barrier(&mut self) {
         let (deadline, mut is_requested) = (Deadline::start(), false);
         loop {
@@ -50,7 +52,8 @@ impl Rig {
         self.barrier().await;
     }
 
-    /// As [`Self::migrate`], but the connector sees the catalog only after the last statement.
+    /// Runs SQL statements while the connector is stopped, then runs the connector until it has
+    /// caught up.
     async fn migrate_while_stopped(&mut self, statements: &str) {
         self.stopped().await;
         self.migrate(statements).await;

@@ -1,4 +1,5 @@
-//! Partitions that are created, attached, detached and dropped.
+//! Tests that consumers end up with the right rows when partitions are created, attached, detached
+//! and dropped.
 
 use highwater_connector::{Bounds, Limit};
 use serde_json::json;

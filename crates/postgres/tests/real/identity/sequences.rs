@@ -1,4 +1,5 @@
-//! Random sequences of DDL over a few names, with checks, stops and crashes between any two steps.
+//! Tests random sequences of DDL that reuse a few table and column names. A catalog check, a stop
+//! or a crash may occur between any two steps.
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -10,7 +11,7 @@ const SCHEMA: &str =
     "create table t(id int primary key, a int, b int); create table u(id int primary key, c int);
                       insert into t values (-1, 1, 2); insert into u values (-1, 3)";
 
-/// Returns a statement that writes a row, with another value in each column.
+/// Returns an SQL statement that inserts a row with a different value in each column.
 fn insert(table: &str, step: u32) -> String {
     format!(
         "insert into {table} select * from json_populate_record(null::{table},

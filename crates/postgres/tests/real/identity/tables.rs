@@ -1,4 +1,5 @@
-//! Created, renamed and dropped tables, and the barrier.
+//! Tests creating, renaming and dropping tables, and asking the connector to catch up with the
+//! database (a barrier request).
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Values that appear without row events in tables, columns and labels newer than the last check.
+//! Tests values that change without row events in tables, columns and enum labels created after the
+//! last catalog check.
 
 use super::{ALL_TABLES, FAIL, streaming};
 

@@ -1,4 +1,4 @@
-//! Record keys that include a generated column.
+//! Tests record keys that include a generated column.
 
 use highwater_postgres::code;
 use highwater_testkit::PostgresServer;

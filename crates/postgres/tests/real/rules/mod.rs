@@ -1,5 +1,7 @@
-//! A value that a rule excludes or masks never reaches the log under another name (rule R10), and a
-//! table's key and topic are its own.
+//! Tests that excluded or masked values never reach the log, even after a rename. Also tests each
+//! table's key and topic.
+//!
+//! See rule R10 in `docs/reference/invariants.md`.
 
 mod generated_keys;
 mod partitions;

@@ -1,4 +1,5 @@
-//! Rules that name a partitioned or inherited table.
+//! Tests table exclusions and column settings that name a partitioned table or an inheritance
+//! parent.
 
 use bytes::Bytes;
 use highwater_connector::LoggedRecord;
@@ -10,7 +11,8 @@ use super::{
 };
 use crate::rig::Rig;
 
-/// Two levels. `far.p2` is in another schema, and has another column order.
+/// A table with two levels of partitions. The partition `far.p2` is in another schema and has a
+/// different column order.
 const PEOPLE: &str = "
     create schema vault; create schema far;
     create table vault.people(id int primary key, name text, ssn text) partition by list (id);
@@ -25,13 +27,14 @@ const VIA_ROOT: Setting = ("publish.via.partition.root", "true");
 const NO_SSN: Setting = ("column.exclude.list", "vault.people.ssn");
 const NO_PEOPLE: Setting = ("table.exclude.list", "vault.people");
 
-/// Changes old partitions, and a new one in the transaction that creates it.
+/// SQL that changes rows in existing partitions, and in a new partition within the transaction that
+/// creates it.
 const CHANGES: &str = "
     update vault.people set ssn = 'hidden-new';; delete from vault.people where id = 2;;
     create table p3 partition of middle for values in (3);
     insert into vault.people values (3, 'c', 'hidden-3')";
 
-/// Partitions that leave: a known one is dropped, and two others come and go.
+/// SQL that drops an existing partition, and creates and removes two others.
 const DEPARTURES: &str = "
     create table p4 partition of vault.people for values in (4);;
     create table p5 partition of vault.people for values in (5);;

@@ -1,4 +1,5 @@
-//! A snapshot removes no row of another table, and none that an archive keeps.
+//! Tests tables whose topic names collide, and that a repeated snapshot does not remove rows that
+//! consumers keep because deletes are skipped.
 
 use highwater_postgres::code;
 use serde_json::json;

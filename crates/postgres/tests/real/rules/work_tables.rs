@@ -1,4 +1,4 @@
-//! The work tables of online rebuild tools.
+//! Tests the handling of the temporary tables that online table rebuild tools create.
 
 use super::{ALL_TABLES, Setting, assert_no_leak, ids, run, run_while_stopped, streaming};
 

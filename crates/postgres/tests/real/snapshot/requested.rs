@@ -1,4 +1,4 @@
-//! Snapshots on request, while changes flow.
+//! Tests snapshots that an operator requests while changes are being streamed.
 
 use highwater_testkit::PostgresServer;
 use serde_json::json;
@@ -51,8 +51,8 @@ async fn a_key_that_moves_from_the_unread_range_keeps_its_toasted_value() {
     assert!(rig.events().any(|it| it.op() == "u" && it.unchanged == ["big"]));
 }
 
-/// Commits in the background while a synchronous standby is missing. The commit is then streamed, and
-/// no query sees it.
+/// Starts a commit that blocks waiting for a missing synchronous standby. The commit is streamed,
+/// but is not yet visible to queries.
 async fn commit_unseen(
     server: &PostgresServer,
     rig: &mut Rig,

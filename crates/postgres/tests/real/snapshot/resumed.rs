@@ -1,4 +1,4 @@
-//! An interrupted first snapshot continues after its last row in the log.
+//! Tests that an interrupted initial snapshot resumes after the last row that it wrote to the log.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use highwater_postgres::code;
 
 use crate::rig::Rig;
 
-/// Crashes with `rows` rows of `t` in the log, and no offset for any of them.
+/// Crashes the task during its initial snapshot. At that point `rows` rows of table `t` are in the
+/// log, but their offsets are not stored.
 async fn interrupted(schema: &str, settings: &[(&str, &str)], rows: usize) -> Rig {
     let mut rig = Rig::watchful(schema, settings).await;
     rig.set("snapshot.fetch.size", "1").started().await;

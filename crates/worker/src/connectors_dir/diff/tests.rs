@@ -176,8 +176,8 @@ fn any_look() -> impl Strategy<Value = FolderScan> {
 proptest! {
     #![proptest_config(highwater_testkit::config(256))]
 
-    /// After any history, once the folder is stable, the connectors match its files and connectors
-    /// created elsewhere still exist.
+    /// Checks that, after any sequence of folder changes, the connectors end up matching the files.
+    /// Connectors that were not created from a file must still exist.
     #[test]
     fn connectors_converge_to_the_files(looks in prop::collection::vec(any_look(), 0..12)) {
         let mut state = made_by_hand("c0");

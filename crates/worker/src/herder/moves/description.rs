@@ -1,4 +1,5 @@
-//! Describes offsets and moves in words, for plans and for the history. No I/O.
+//! Formats offsets and offset moves as readable text, for previews and for the move history. No
+//! I/O.
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -13,15 +13,16 @@ use highwater_connector::{
 use highwater_kafka::{KafkaError, OffsetSpec, ReadRecord, Reader};
 use tokio::time::Instant;
 
-/// Time limit for counting the records that an offset move affects, per source reader or sink.
-/// Other changes and the health check wait for the counting.
+/// Time limit for counting the records that an offset move repeats or skips, for each source
+/// partition or sink. The limit is short because counting blocks other changes and the health
+/// check.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Number of offsets that a backward scan reads at a time. Only the records' identities are kept in
 /// memory.
 const WINDOW: i64 = 8192;
 const FETCH_BYTES: u32 = 1 << 20;
-/// Maximum number of restarts and offset moves that a count tracks in one lane (an independently
-/// ordered stream of a source's records).
+/// Maximum number of record ranges that a scan remembers to detect duplicates in one ordered stream
+/// of a source. Each earlier restart or offset move can add one range.
 const MAX_RUNS: usize = 1000;
 /// Maximum number of source transactions whose record counts a scan remembers. That many take about
 /// 13 MiB.
@@ -129,8 +130,8 @@ impl<'a> LogScan<'a> {
 
 type Identity = (String, u64, u32);
 
-/// A range of consecutive records from one lane (ordered stream) and one generation: the
-/// generation, then the lowest and the highest record identity.
+/// A range of consecutive records from one ordered stream of a source. The fields are the records'
+/// generation id, the first record's identity and the last record's identity.
 type Run = (Generation, Identity, Identity);
 
 /// The number of records that a log scan has found for one source transaction.
@@ -145,15 +146,15 @@ struct Transaction {
     current: (Generation, u32),
 }
 
-/// Counts the distinct records that an offset move would deliver again, newest first.
+/// A counter of the distinct records that an offset move would deliver again. It receives the log's
+/// records newest first.
 ///
-/// Earlier restarts and moves left duplicates in the log. Each restart or move repeated a
-/// contiguous range of one lane (ordered stream of records). The count therefore remembers only
-/// ranges to recognize duplicates.
+/// The log can contain duplicates from earlier restarts and offset moves. Duplicates always form
+/// contiguous ranges, so the counter stores ranges instead of individual records to detect them.
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The time of the oldest backward offset move from which the connector is still catching up.
-    /// The records that the connector has yet to deliver again were written before that time.
+    /// The time of the oldest offset rewind from which the connector has not yet caught up, in Unix
+    /// milliseconds. Records that still await redelivery were written before this time.
     rewound_at_ms: Option<i64>,
     runs: BTreeMap<Option<String>, Vec<Run>>,
     /// The record counts of each source transaction, by the hash of its position.
@@ -161,14 +162,13 @@ pub(super) struct Tally {
     /// Whether the count may be inexact, because the scan reached [`MAX_TRANSACTIONS`] and could
     /// not check a possible duplicate.
     is_uncertain: bool,
-    /// The generation of the records among which the scan found the target position of the offset
-    /// move.
+    /// The generation id of the log records at the position to which the offset is being moved.
     boundary: Option<Generation>,
     again: u64,
     /// Number of records for which the source cannot tell whether they would be delivered again.
     undecided: u64,
-    /// Number of records that an offset move into the middle of a source transaction does not
-    /// deliver again, although it repeats the rest of that transaction.
+    /// The number of records in a source transaction that precede the new offset, when the offset
+    /// is moved into the middle of that transaction. These records are not delivered again.
     pub(super) truncated: u64,
 }
 
@@ -177,8 +177,8 @@ impl Tally {
         Self { rewound_at_ms, ..Self::default() }
     }
 
-    /// Counts the next older window of records, given in log order. Returns the final count once
-    /// older records cannot change it.
+    /// Adds a batch of records to the count. Batches arrive newest first, but the records within a
+    /// batch are in log order. Returns the final count once older records cannot change it.
     fn add_window(&mut self, window: Vec<(Hw, Redelivery, i64)>) -> Option<RecordCount> {
         let counted = self.again;
         for (hw, fate, written_ms) in window.into_iter().rev() {
@@ -270,8 +270,11 @@ impl Tally {
 mod tests {
     use super::*;
 
-    /// Counts the positions from `first` on, in a log of (generation, positions) runs. The records of
-    /// a run have its index as their time.
+    /// Returns the number of distinct records that are delivered again if the offset moves back to
+    /// position `first`.
+    ///
+    /// Each entry of `log` is a generation id and the source positions written under it. The
+    /// entry's index is the timestamp of its records.
     fn again(log: &[(u64, Range<u32>)], first: u32, rewound_at_ms: Option<i64>) -> u64 {
         let records = log.iter().zip(0..).flat_map(|((generation, positions), time)| {
             positions.clone().map(move |position| {

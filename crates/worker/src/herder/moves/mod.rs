@@ -24,8 +24,8 @@ use target::Target;
 
 const UNCHANGED: &str = "the stored offset; nothing was changed";
 
-/// Maximum length of the reason for an offset move, in characters. A longer reason from Kafka
-/// Connect's routes is truncated in the history.
+/// Maximum length of the reason that an operator gives for an offset move, in characters. Kafka
+/// Connect's offset endpoints accept a longer reason, which the history truncates.
 const MAX_REASON: usize = 1000;
 
 /// Maximum number of partitions whose offsets the history stores for one move. A larger move is
@@ -245,8 +245,8 @@ fn approve(name: &str, proposal: &Proposal, approval: &Approval) -> Result<(), R
     }
 }
 
-/// Checks that an offset move request selects at least one partition. A target that is valid for
-/// only one partition must select exactly one.
+/// Checks the number of partitions that an offset move selects. At least one is required. Exactly
+/// one is required if the target is a specific position or a set of offset fields.
 fn check_selection(
     name: &str,
     partitions: &[SourcePartition],

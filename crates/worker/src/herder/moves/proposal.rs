@@ -1,4 +1,5 @@
-//! A planned move: its consequences, the confirmation that it needs, and its hash. No I/O.
+//! The preview of an offset move: its consequences, the confirmation that the operator must give,
+//! and a hash that identifies the preview. No I/O.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
@@ -12,7 +13,8 @@ use crate::storage::PartitionMove;
 /// The length of each half of a plan's hash, in hexadecimal digits.
 const HALF: usize = 8;
 
-/// Maximum number of per-partition sentences that are joined to explain one record count.
+/// Maximum number of partitions whose explanations are shown for one count of repeated or skipped
+/// records.
 const MAX_SENTENCES: usize = 5;
 
 /// The consequences of an offset move, summed over its partitions.
@@ -158,8 +160,11 @@ impl Proposal {
         }
     }
 
-    /// Returns the plan's hash, or `None` for a refused move. The hash omits the stored position,
-    /// which a running connector can advance without any record.
+    /// Returns the hash that identifies this planned offset move, or `None` if the move is
+    /// rejected.
+    ///
+    /// The hash excludes the current offset, because a running connector can advance its offset
+    /// without writing any record.
     pub(super) fn hash(&self) -> Option<String> {
         let Consequences { changes, again, skipped, refused, .. } = &self.consequences;
         let partitions: Vec<_> = changes.iter().map(|it| json!(it.partition).to_string()).collect();

@@ -24,8 +24,8 @@ struct Written {
     /// The time of the oldest backward offset move from which the connector is still catching up.
     /// See [`unfinished_rewind`].
     rewound_at_ms: Option<i64>,
-    /// The last log records that the stored source offset covers. These records and earlier ones
-    /// are delivered again only if the offset is moved back.
+    /// The log positions of the last records written before the source offset was stored. Records
+    /// up to these positions are delivered again only if the offset is moved back.
     tail: Tail,
 }
 
@@ -160,8 +160,11 @@ impl Herder {
 const NEW_GENERATION: &str = "The records that follow have a new generation, so data streams, sinks \
     and Kafka clients receive repeated changes as new records.";
 
-/// Returns true if the topic holds the source's change records. `is_used` covers the topics that a
-/// transform routes records to.
+/// Returns true if `topic` holds the source's change records, rather than schemas or other
+/// auxiliary records.
+///
+/// `is_used` is true if the connector has written to the topic. It identifies topics to which a
+/// transform reroutes records.
 fn holds_changes(pipeline: &SourcePipeline, topic: &str, is_used: bool) -> bool {
     let topics = &pipeline.topics;
     let is_side = topics.schema.as_deref() == Some(topic)

@@ -1,4 +1,4 @@
-//! Parses the target of a move. No I/O.
+//! Parses the position to which an operator wants to move a connector's offsets. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,8 @@ pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// A parsed move target, before it is resolved for a partition.
+/// The parsed destination of an offset move, before it is converted to an offset for each
+/// partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Target {
     Previous,
@@ -59,7 +60,8 @@ impl Target {
         })
     }
 
-    /// Returns true if the target has a meaning for one partition only.
+    /// Returns true if the destination is a specific position or a set of offset fields. Such a
+    /// destination applies to a single partition.
     pub(super) const fn needs_one_partition(&self) -> bool {
         matches!(self, Self::Fields(_) | Self::Other(MoveTarget::Position(_)))
     }

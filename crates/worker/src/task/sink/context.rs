@@ -40,7 +40,7 @@ impl WorkerSinkContext {
         self.tracker.lock()
     }
 
-    /// Takes the rewinds requested since the last call.
+    /// Returns and clears the offsets to which the sink has asked to seek since the last call.
     pub(crate) fn take_rewinds(&self) -> SinkOffsets {
         std::mem::take(&mut *self.rewinds.lock())
     }

@@ -17,7 +17,8 @@ use super::unconfirmed::{Amount, Span};
 use crate::config::{Stage, ToleranceDecision, or_tolerated};
 use crate::plan::Failure;
 
-/// Delays before a full sink is offered the remaining records again.
+/// Backoff before the remaining records are passed again to a sink that accepted only part of a
+/// batch.
 const FULL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 impl RunningSink {
@@ -68,8 +69,8 @@ impl RunningSink {
     /// Converts and transforms the batch's raw records, once the sink has accepted all earlier
     /// records.
     ///
-    /// The offset advances past a dropped record only when the whole batch is accepted, so it never
-    /// passes an undelivered record.
+    /// If a transform drops a record, the offset advances past it only after the sink has accepted
+    /// the whole batch. An earlier, undelivered record is therefore never skipped.
     async fn prepare(&mut self) -> Result<(), ConnectorError> {
         if !self.batch.records().is_empty() {
             return Ok(());

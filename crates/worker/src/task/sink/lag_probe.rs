@@ -13,8 +13,8 @@ use crate::storage::Cluster;
 use crate::task::Shared;
 use crate::telemetry::TaskMetrics;
 
-/// Minimum time between two lag probes. A poll loop that has not updated the lag for this long
-/// counts as not measuring it.
+/// Minimum time between two measurements of a sink's lag by the probe. The probe measures only if
+/// the poll loop has not updated the lag for this long.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Bytes to request in a lag probe's fetch. A fetch returns at least one batch, which is all that a

@@ -8,11 +8,11 @@ use highwater_connector::{SinkOffsets, TopicPartition};
 /// A task's progress in one partition.
 #[derive(Debug)]
 struct PartitionProgress {
-    /// The next offset that is not accepted. Each lower offset was accepted by the sink or has no
-    /// record for it.
+    /// The first offset that the sink has not processed. Every lower offset was either accepted by
+    /// the sink or needs no delivery, such as a transaction marker.
     accepted: i64,
-    /// One past the last record that the sink accepted. Offsets from here to `accepted` have no
-    /// record for the sink.
+    /// The offset after the last record that the sink accepted. Offsets from here up to `accepted`
+    /// need no delivery, such as transaction markers.
     given: i64,
     /// The offset below which the sink has reported its records as durable.
     durable: i64,
@@ -28,8 +28,10 @@ impl PartitionProgress {
         Self { accepted: offset, given: offset, durable: offset, dying, committed: None }
     }
 
-    /// Returns the offset that is safe to commit. It covers the durable records and any following
-    /// offsets without a record, but never an unacknowledged dead letter.
+    /// Returns the offset that is safe to commit for this partition.
+    ///
+    /// The offset is after the sink's durable records and any directly following offsets that need
+    /// no delivery. It never passes a skipped record whose dead letter is still unacknowledged.
     fn safe(&self) -> i64 {
         let durable = if self.durable >= self.given { self.accepted } else { self.durable };
         self.dying.first().map_or(durable, |dying| durable.min(*dying))
@@ -76,7 +78,8 @@ impl SinkOffsetTracker {
         }
     }
 
-    /// Notes that no further record below `offset` is meant for the sink.
+    /// Marks the remaining offsets below `offset` as needing no delivery to the sink, for example
+    /// because they are transaction markers.
     pub(crate) fn pass(&mut self, partition: &TopicPartition, offset: i64) {
         if let Some(account) = self.accounts.get_mut(partition) {
             account.accepted = account.accepted.max(offset);
@@ -108,8 +111,8 @@ impl SinkOffsetTracker {
         self.accounts.iter().map(|(at, account)| (at.clone(), account.durable)).collect()
     }
 
-    /// Applies the offsets that the sink reports as durable. Returns the invalid ones: those of
-    /// closed partitions, and those beyond what it accepted.
+    /// Records the offsets that the sink reports as durable. Ignores and returns any offset that
+    /// belongs to a closed partition or is beyond the records that the sink accepted.
     pub(crate) fn settle(&mut self, durable: SinkOffsets) -> SinkOffsets {
         let mut refused = SinkOffsets::new();
         for (partition, offset) in durable {
@@ -123,7 +126,7 @@ impl SinkOffsetTracker {
         refused
     }
 
-    /// Returns the safe offsets that differ from the committed ones.
+    /// Returns the offsets that are safe to commit and have changed since the last commit.
     pub(crate) fn due(&self) -> SinkOffsets {
         let due = self.accounts.iter().filter_map(|(partition, account)| {
             let safe = account.safe();

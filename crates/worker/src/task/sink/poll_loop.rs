@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_millis(100);
 /// Timeout of a failed task's final offset commit.
 const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum time between status updates. A person cannot follow faster ones.
+/// Minimum time between updates of the task's status.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A running sink task, with its consumer and its delivery state.
@@ -57,7 +57,8 @@ pub(crate) struct RunningSink {
     /// The tracker of the topics that the task reads.
     pub(crate) used: Option<UsedTopics>,
     pub(super) unconfirmed: Unconfirmed,
-    /// The sink's last `SinkProgress::steps`.
+    /// The sink's progress counter (`SinkProgress::steps`) at the last check. While the counter
+    /// increases, the sink is not reported as stalled.
     pub(super) steps: u64,
     pub(super) skips: SkipCount,
     /// Whether this run has received a record.
@@ -354,7 +355,7 @@ fn group_error(error: &KafkaError) -> ConnectorError {
     ConnectorError::stop(code, kind, error.to_string(), remedy)
 }
 
-/// Error code of [`slow`].
+/// Error code for a sink that did not report its durable offsets in time.
 const SLOW: &str = "SINK_SLOW";
 
 fn slow(limit: Duration) -> ConnectorError {

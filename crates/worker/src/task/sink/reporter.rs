@@ -1,4 +1,4 @@
-//! Writes the receipts that a sink publishes about its records.
+//! Writes a sink's receipts to Kafka. A receipt is a record that reports the result of a write.
 
 use highwater_connector::{ConnectorError, Receipt};
 use highwater_kafka::{Journal, OutgoingRecord};
@@ -8,8 +8,8 @@ use crate::config::TaskSettings;
 use crate::storage::{Cluster, log_error};
 use crate::task::topics::TaskTopics;
 
-/// Publishes the receipts that a sink issues about its records. Connects to Kafka when the first
-/// receipt is published.
+/// A Kafka writer for a sink's receipts, which are records that report the result of a write. It
+/// connects when the first receipt is published.
 pub(crate) struct Reporter {
     journal: Journal,
     topics: Mutex<TaskTopics>,

@@ -42,7 +42,8 @@ struct Partition {
     spans: VecDeque<Span>,
     /// The first offset that is not confirmed.
     confirmed: i64,
-    /// The time since which the same record has been the first unconfirmed one.
+    /// The time since which this partition's oldest unconfirmed record has not changed, in Unix
+    /// milliseconds.
     stuck_since: i64,
 }
 
@@ -52,8 +53,8 @@ pub(super) struct Unconfirmed {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The total number of records in the spans of all partitions.
     spanned: usize,
-    /// The number of records that the target has confirmed out of order, and that are still
-    /// included in `spanned`.
+    /// The number of records that the target has confirmed ahead of an older, unconfirmed record.
+    /// The total in `spanned` still includes them.
     overtaken: usize,
 }
 

@@ -21,8 +21,8 @@ pub(crate) enum BarrierPhase {
 }
 
 impl Running {
-    /// Takes the next step of a barrier, if one is requested. Call it only after all items of a poll
-    /// have been sent.
+    /// Advances a pending barrier request, which waits until the source's committed changes are in
+    /// the log. Call this method only after all items of a poll have been sent.
     pub(super) async fn advance_barrier(&mut self) -> Result<(), ConnectorError> {
         if let BarrierPhase::Reading { request } = self.barrier
             && self.task.has_passed_barrier()

@@ -17,7 +17,7 @@ use crate::telemetry::TaskMetrics;
 pub(crate) enum Outcome {
     /// Send the record to the log.
     Send(OutgoingRecord),
-    /// Skip the record. Its position advances as if it had been sent.
+    /// Skip the record. The source offset still advances past it.
     LeaveOut,
     /// Retry after this delay. The text is the reason.
     Again(Duration, String),

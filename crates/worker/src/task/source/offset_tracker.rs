@@ -17,10 +17,11 @@ use std::time::{Duration, Instant};
 use highwater_connector::{Hw, Position, RecordId, SourceOffset, Tail, TailEntry};
 use highwater_kafka::Acknowledgement;
 
-/// Minimum time between offset-only writes (rule P1).
+/// Minimum time between offset writes when the source advances without producing records (rule P1).
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The size limit of `hw.tail`, which keeps an offset record under 4 kB (rule P9).
+/// Maximum size in bytes of the `hw.tail` header, which lists the last record written to each
+/// partition. The limit keeps an offset record under 4 kB (rule P9).
 const TAIL_BYTES: usize = 3_000;
 
 /// A record that was sent and is not acknowledged yet.
@@ -70,7 +71,8 @@ enum Phase {
     Failed,
 }
 
-/// The records that an offset record must cover.
+/// The rule for which source offset may be stored: that of the last acknowledged record, or that of
+/// the last sent record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cover {
     /// The offset covers only acknowledged records. Unacknowledged records are delivered again
@@ -81,27 +83,32 @@ pub(crate) enum Cover {
     All,
 }
 
-/// Decides which source offset is safe to store, and which position the source may be told.
+/// A state machine that decides which source offset is safe to store, and when the stored position
+/// may be confirmed to the source system.
 #[derive(Debug)]
 pub(crate) struct OffsetTracker {
     cover: Cover,
     phase: Phase,
     in_flight: VecDeque<InFlight>,
-    /// Newest acknowledged position that no offset record covers.
+    /// The source position of the newest acknowledged record, if that position has not been stored
+    /// yet.
     safe: Option<Arc<dyn Position>>,
-    /// Newest position that came without a record, after all sent records.
+    /// The newest position that the source reported without a record, such as a heartbeat. It is
+    /// later than all sent records.
     idle: Option<Arc<dyn Position>>,
-    /// The partition of the newest acknowledged record. Most records repeat it and need no lookup.
+    /// The topic partition of the newest acknowledged record. It is cached to avoid a map lookup,
+    /// because consecutive records usually share a partition.
     newest: Option<Touched>,
     /// The other partitions that were written since the last offset record.
     touched: HashMap<(Arc<str>, i32), Touched>,
-    /// The topic whose entry is never dropped from the `hw.tail` header when the header is
-    /// shortened.
+    /// The topic whose entry is always kept when the `hw.tail` header (the last record of each
+    /// partition) is truncated to its size limit.
     pinned: Option<String>,
-    /// The log offset after the last record of the `pinned` topic that an offset record has
-    /// covered.
+    /// The end offset of the `pinned` topic, counting only records whose source offset has been
+    /// stored or is being stored.
     pinned_end: Option<i64>,
-    /// The `hw.tail` of the newest offset record, repeated by offset-only writes.
+    /// The `hw.tail` header (the last record of each partition) of the newest offset record. It is
+    /// reused if the next offset is stored without new records.
     tail: Tail,
     stored_at: Instant,
     /// The source commit time of the newest acknowledged record that has one, in microseconds. See
@@ -128,12 +135,14 @@ impl OffsetTracker {
         }
     }
 
-    /// Keeps this topic's entry when the `hw.tail` header is shortened.
+    /// Ensures that the entry for `topic` is kept when the `hw.tail` header (the last record of
+    /// each partition) is truncated to its size limit.
     pub(crate) fn pin(&mut self, topic: &str) {
         self.pinned = Some(topic.to_owned());
     }
 
-    /// Returns the offset after the pinned topic's last record that an offset record covers.
+    /// Returns the end offset of the topic set with [`Self::pin`], counting only records whose
+    /// source offset has been stored or is being stored.
     pub(crate) const fn pinned_end(&self) -> Option<i64> {
         self.pinned_end
     }
@@ -156,8 +165,8 @@ impl OffsetTracker {
         self.idle = Some(position);
     }
 
-    /// Notes a skipped record. It counts as acknowledged once all earlier records are, so the last
-    /// record in flight takes over its position.
+    /// Records that the source record at `position` was skipped. The position can be stored once
+    /// all earlier records are acknowledged.
     pub(crate) fn left_out(&mut self, position: Arc<dyn Position>) {
         self.idle = None;
         match self.in_flight.back_mut() {
@@ -230,8 +239,10 @@ impl OffsetTracker {
         self.safe.is_some()
     }
 
-    /// Takes the offset that covers the acknowledged prefix, if there is one that is not stored.
-    /// [`Self::stored`] or [`Self::failed`] must follow.
+    /// Begins storing the source offset up to which all records are acknowledged. Returns `None` if
+    /// there is nothing new to store.
+    ///
+    /// The caller must write the offset, then call [`Self::stored`] or [`Self::failed`].
     pub(crate) fn store(&mut self) -> Option<Pending> {
         let covers = self.cover == Cover::Acknowledged || self.in_flight.is_empty();
         if !matches!(self.phase, Phase::Open) || !covers {
@@ -273,7 +284,8 @@ impl OffsetTracker {
         Pending { offset, tail: self.tail.clone() }
     }
 
-    /// Notes that the offset record is durable. Returns the position that the source may be told.
+    /// Records that the source offset is now durably stored. Returns the position to confirm to the
+    /// source system.
     pub(crate) fn stored(&mut self, now: Instant) -> Option<Arc<dyn Position>> {
         let Phase::Storing(position) = &mut self.phase else { return None };
         let position = position.take();

@@ -27,7 +27,7 @@ use crate::telemetry::TaskMetrics;
 /// Timeout of a failed task's final offset write.
 const LAST_STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum time between status updates. A person cannot follow faster ones.
+/// Minimum time between updates of the task's status.
 const REPORT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The lock on the record writer, held while records are sent.
@@ -46,7 +46,7 @@ pub(crate) struct Running {
     pub(crate) in_transaction: bool,
     pub(crate) stop: StopSignal,
     pub(crate) status: watch::Sender<Status>,
-    /// The connector's name, which replaces the placeholder in the source's reports.
+    /// The connector's name, which is inserted into the commands suggested in the task's status.
     pub(crate) name: String,
     pub(crate) meter: Arc<TaskMetrics>,
     pub(crate) unreported: Unreported,
@@ -136,8 +136,8 @@ impl Running {
             .is_some_and(|deadline| !self.in_transaction || Instant::now() >= deadline)
     }
 
-    /// Sends the items of one poll. Items left over at a stop are read again at the next start,
-    /// because no offset covers them.
+    /// Sends the items of one poll to the log. If the task stops midway, the unsent items are read
+    /// from the source again at the next start.
     async fn send(&mut self, items: Vec<SourceItem>) -> Result<(), ConnectorError> {
         if items.iter().any(|item| !matches!(item, SourceItem::Idle(_))) {
             self.meter.batches.one();
@@ -264,9 +264,11 @@ impl Running {
         }
     }
 
-    /// Transforms and serializes a record. Returns the record (`None` if skipped) and the writer's
-    /// lock, or `None` if the task must stop first. Between retries, the offsets of earlier records
-    /// are still stored.
+    /// Transforms and serializes a record, and retries failures. During retries, the offsets of
+    /// earlier records are still stored.
+    ///
+    /// Returns `None` if the task must stop. Otherwise returns the serialized record, unless it was
+    /// skipped, and the lock on the writer.
     async fn converted(
         &mut self,
         record: Record,
@@ -404,8 +406,8 @@ fn divided(record: ValueRecord) -> (Record, Option<Hw>, Arc<dyn Position>, bool)
     (record, hw, position, boundary)
 }
 
-/// Waits until a blocked task must stop: immediately at the stop signal, or at its deadline inside
-/// a source transaction.
+/// Waits for the stop signal. If `in_transaction` is true, also waits for the stop deadline, so
+/// that the source transaction has time to finish.
 async fn cut(mut stop: StopSignal, in_transaction: bool) {
     let deadline = stop.wait_for(Option::is_some).await.map(|deadline| *deadline);
     match deadline {

@@ -1,4 +1,5 @@
-//! Reads a partition from its end. Kafka fetches only forwards, so this reads growing windows.
+//! Reads a partition's records newest first. Kafka fetches only forwards, so the module fetches
+//! successively older and larger offset ranges.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -8,7 +9,7 @@ use highwater_kafka::{OffsetSpec, ReadRecord, Reader};
 
 use crate::storage::log_error;
 
-/// Number of offsets in the first window.
+/// Number of offsets in the first range that is fetched from the end of the partition.
 const FIRST_WINDOW: i64 = 16;
 
 /// Maximum bytes per fetch.
@@ -17,10 +18,11 @@ const FETCH_BYTES: u32 = 1 << 20;
 /// Maximum number of fetches held in memory at once.
 const HELD_FETCHES: usize = 8;
 
-/// Passes a partition's committed records to `take`, newest first, until it breaks.
+/// Passes a partition's committed records to `take`, newest first, until `take` returns
+/// `ControlFlow::Break`.
 ///
 /// # Errors
-/// If the log cannot be read.
+/// Fails if the log cannot be read.
 pub(crate) async fn read_backwards(
     reader: &Reader,
     topic: &str,
@@ -61,7 +63,8 @@ impl Partition<'_> {
         listed.map(|listed| listed.offset).ok_or_else(|| self.unavailable())
     }
 
-    /// Returns the last non-empty fetches of a range of offsets, oldest first.
+    /// Fetches the records in `range`, and returns one list for each non-empty fetch, oldest first.
+    /// Keeps only the newest [`HELD_FETCHES`] lists.
     async fn window(&self, range: Range<i64>) -> Result<VecDeque<Vec<ReadRecord>>, ConnectorError> {
         let (mut fetches, mut offset) = (VecDeque::new(), range.start);
         while offset < range.end {

@@ -57,7 +57,8 @@ pub(crate) struct RecordWriter {
     pub(super) stores: u64,
     stall: StallDetector,
     meter: Arc<TaskMetrics>,
-    /// Decides whether rejected rows are skipped. Without it, they stop the task.
+    /// The policy for skipping rows that cannot be written. If it is `None`, such a row fails the
+    /// task.
     skipper: Option<Arc<RowSkipper>>,
 }
 
@@ -99,13 +100,14 @@ impl RecordWriter {
         self
     }
 
-    /// Keeps this topic's entry in `hw.tail`, however many other topics are written.
+    /// Ensures that the topic `trail` is always listed in the `hw.tail` header of offset records,
+    /// even if the header is truncated.
     pub(crate) fn with_trail(mut self, trail: &str) -> Self {
         self.tracker.pin(trail);
         self
     }
 
-    /// Lets `skipper` decide about rejected rows.
+    /// Sets the policy for skipping rows that cannot be written.
     pub(crate) fn skipping(mut self, skipper: &Arc<RowSkipper>) -> Self {
         self.skipper = Some(Arc::clone(skipper));
         self
@@ -129,11 +131,11 @@ impl RecordWriter {
         self.send_row(outgoing, hw, position).await
     }
 
-    /// Sends an event if that needs no waiting and its topic accepts it. Otherwise returns it for
-    /// [`Self::send_row`]. Most records take this path, which avoids the cost of futures.
+    /// Sends a change event on the fast path, without awaiting. If the send would have to wait, or
+    /// the topic rejects the event, returns the event for the caller to pass to [`Self::send_row`].
     ///
     /// # Errors
-    /// The log's error when it fails.
+    /// Fails if the write to the log fails.
     #[inline]
     pub(crate) fn try_send_row(
         &mut self,
@@ -412,7 +414,8 @@ impl RecordWriter {
         }
     }
 
-    /// Waits for the records in flight, then stores an offset that has no record.
+    /// Waits until all sent records are acknowledged, then stores a source offset that the
+    /// connector supplied directly.
     pub(crate) async fn store_explicit(
         &mut self,
         offset: SourceOffset,
@@ -428,7 +431,8 @@ impl RecordWriter {
         }
     }
 
-    /// Stores an offset under a new generation, which later offsets carry too (rule P4).
+    /// Creates a new generation id and stores it with `offset`. Later offsets are stored with the
+    /// same id (rule P4).
     pub(crate) async fn start_generation(
         &mut self,
         offset: SourceOffset,
@@ -472,7 +476,8 @@ impl RecordWriter {
         matches!(&self.contract, Contract::ExactlyOnce(boundaries) if boundaries.is_open())
     }
 
-    /// Returns the offset after the last trail record that an offset of this run covers.
+    /// Returns the end offset of the source's change topic, counting only records whose source
+    /// offset this writer has stored or is storing.
     pub(crate) const fn trail_end(&self) -> Option<i64> {
         self.tracker.pinned_end()
     }

@@ -93,11 +93,11 @@ impl RowSkipper {
         self.is_tolerant
     }
 
-    /// Skips a row that the source cannot deliver. The source checks the row against the operator's list,
-    /// and writes the gap record.
+    /// Skips a row that the source connector reports as undeliverable. The connector itself checks
+    /// the operator's skip list and writes the record that marks the gap.
     ///
     /// # Errors
-    /// The row's error if errors are not tolerated, or the log's.
+    /// Returns the row's error if errors are not tolerated. Also fails if a write to the log fails.
     pub(crate) async fn skip(&self, row: SkippedRow) -> Result<(), ConnectorError> {
         if !self.is_tolerant && self.skips.is_empty() {
             self.meter.record_failures.one();
@@ -106,11 +106,13 @@ impl RowSkipper {
         self.report_row(row, Stage::TaskPoll).await
     }
 
-    /// Skips a row that a transform or converter rejected. The worker runs those, so the worker's
-    /// `errors.tolerance` applies even to a source with its own error handling.
+    /// Skips a row that a transform or converter rejected.
+    ///
+    /// `errors.tolerance` applies even if the source has its own error handling, because the worker
+    /// runs the transforms and converters.
     ///
     /// # Errors
-    /// As [`Self::skip`].
+    /// Returns the same errors as [`Self::skip`].
     pub(crate) async fn skip_unconverted(&self, mut row: SkippedRow) -> Result<(), ConnectorError> {
         if !self.skips_unconverted {
             let is_trail = matches!(self.topics.routing, Routing::Trail(_));
@@ -124,8 +126,11 @@ impl RowSkipper {
         self.report_row(row, Stage::Transformation).await
     }
 
-    /// Returns the operator's note if the row is on the list of rows to skip. Otherwise fails with
-    /// `error`, whose remedy then includes the command that adds the row to the list.
+    /// Checks that the operator has put row `id` on the skip list, and returns a note to append to
+    /// the row's error message.
+    ///
+    /// If the row is not listed, returns `error` extended with the command that adds the row to the
+    /// list.
     fn permission(&self, id: &RowId, error: &ConnectorError) -> Result<String, ConnectorError> {
         self.skips.note(id).ok_or_else(|| {
             let (first, last) = error.remedy.split_at(
@@ -146,10 +151,11 @@ impl RowSkipper {
         self.report(record, hw.as_ref(), error, stage).await
     }
 
-    /// Skips a record that the worker rejected. On a trail, returns the gap record that replaces it.
+    /// Skips a record that cannot be written, such as an oversized one. If the source writes a
+    /// single change topic, returns a gap record that marks the missing row there.
     ///
     /// # Errors
-    /// `error` if the record must not be skipped, or the log's.
+    /// Returns `error` if the record must not be skipped. Also fails if a write to the log fails.
     pub(crate) async fn rejected(
         &self,
         record: OutgoingRecord,
@@ -242,7 +248,8 @@ fn id_of(row: &SkippedRow) -> Option<RowId> {
     Some(RowId::of_record(row.hw.as_ref()?, &row.topic, row.key.as_deref(), row.value.as_deref()))
 }
 
-/// Builds the gap record for an [`unconverted`] row, if `gaps` lists the row.
+/// Builds the gap record that marks a row as missing after its conversion failed. Returns `None` if
+/// the row is not on the operator's skip list `gaps`.
 pub(super) fn unconverted_gap(row: &SkippedRow, gaps: &SkipList) -> Option<OutgoingRecord> {
     let note = gaps.note(&id_of(row)?)?;
     let what = format!("a row was skipped because a transform or converter rejected it{note}");
@@ -256,7 +263,8 @@ pub(super) fn unconverted_gap(row: &SkippedRow, gaps: &SkipList) -> Option<Outgo
     })
 }
 
-/// Builds the gap record for an oversized row, without the key if that is too large as well.
+/// Builds the gap record that marks an oversized row as missing. Omits the row's key if the gap
+/// record would otherwise exceed the size limit too.
 fn gap(
     record: &OutgoingRecord,
     change: &EncodedChange<'_>,
@@ -279,7 +287,8 @@ fn gap(
     [record.key.clone(), None].into_iter().map(gap).find(|gap| limit.admits(size_of(gap)))
 }
 
-/// Omits the value of an oversized dead letter, and then its key.
+/// Shrinks a dead letter to fit `limit`. Removes the value first, and also the key if the record is
+/// still too large.
 fn fitted(mut letter: OutgoingRecord, limit: RecordLimit) -> OutgoingRecord {
     if !limit.admits(size_of(&letter)) {
         letter.value = None;

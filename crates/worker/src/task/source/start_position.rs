@@ -9,8 +9,8 @@ pub(crate) struct Known {
     pub(crate) offset: Option<SourceOffset>,
     /// The `hw.generation` header of the newest offset record.
     pub(crate) mark: Option<GenerationMark>,
-    /// The offset before the source transaction that contains the stored offset. `None` if the
-    /// stored offset is at the end of a transaction.
+    /// The source offset just before the transaction that was in progress at the stored offset.
+    /// `None` if the stored offset is at the end of a transaction.
     pub(crate) before_open_transaction: Option<SourceOffset>,
     /// Whether the log may hold records after the stored offset.
     pub(crate) may_hold_more: bool,
@@ -23,17 +23,21 @@ pub(crate) struct StartPosition {
     pub(crate) offset: Option<SourceOffset>,
     /// The generation that every record and offset record of the run carries.
     pub(crate) mark: GenerationMark,
-    /// Whether `mark` must be stored before the first record carries it.
+    /// Whether the generation id in `mark` must be written to the offsets topic before the task
+    /// sends its first record.
     pub(crate) must_store: bool,
 }
 
-/// Decides the start offset and generation of a run. `minted` is used if a new generation begins.
+/// Decides the source offset and generation id with which a task starts. `minted` is the id to use
+/// if a new generation is needed.
 ///
-/// A generation continues only if events are numbered as before. A different fingerprint changes
-/// the numbering, so a partly delivered transaction is delivered again in full under a new
-/// generation. Such a part may be in the log without being covered by the stored offset. A changed
-/// fingerprint therefore keeps its generation only if the log provably has nothing after the stored
-/// offset. Otherwise a consumer would mistake new events for duplicates.
+/// Consumers detect duplicates by event number within one generation. A changed configuration
+/// `fingerprint` can change the event numbers, so consumers could mistake new events for
+/// duplicates.
+///
+/// After such a change, a partly delivered transaction is delivered again in full under a new
+/// generation. The generation is kept only if the log provably has no records after the stored
+/// offset, because those could belong to a partly delivered transaction.
 pub(crate) fn decide(known: Known, fingerprint: &str, minted: Generation) -> StartPosition {
     let Known { offset, mark, before_open_transaction, may_hold_more } = known;
     let mark_of = |generation| GenerationMark { generation, fingerprint: fingerprint.to_owned() };

@@ -1,4 +1,5 @@
-//! Checks that the log still holds the records that the stored offset relies on (rule P2).
+//! Checks that the log has not lost records that were written before the source offset was stored
+//! (rule P2).
 
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{ConnectorError, ErrorKind, Routing, Tail, TailEntry, start_over_remedy};
@@ -7,8 +8,8 @@ use highwater_kafka::{ErrorCode, KafkaError, OffsetSpec, ReadRecord, Reader};
 /// Bytes to fetch when reading one record.
 const FETCH_BYTES: u32 = 64 << 10;
 
-/// The log's contents at an offset that the `hw.tail` header lists. That header names the last
-/// records that a stored source offset covers.
+/// The result of looking up a record in the log, to verify that the record was not lost after its
+/// source offset was stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TailLookup {
     /// The topic or partition does not exist.
@@ -29,19 +30,21 @@ pub(crate) enum TailLookup {
     },
 }
 
-/// The result of checking one entry of the `hw.tail` header against the log.
+/// The result of checking that the log still has a record that was written before the source offset
+/// was stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TailCheck {
     /// The record exists and is the last in its partition.
     Last,
-    /// The log is consistent with the entry, but the partition may have records after it.
+    /// No records were lost, but the partition may have newer records than the one checked.
     Passes,
-    /// The log has lost records that the offset relies on. The text is the reason.
+    /// The log has lost records that were written before the source offset was stored. The string
+    /// describes the loss.
     Behind(String),
 }
 
-/// Checks one entry of the `hw.tail` header against the log's contents. A record that retention or
-/// compaction removed passes.
+/// Decides whether the log has lost the record that `entry` describes, given the lookup result
+/// `found`. A record that retention or compaction removed does not count as lost.
 pub(crate) fn judge(entry: &TailEntry, found: &TailLookup) -> TailCheck {
     let TailEntry { topic, partition, offset, id } = entry;
     match found {

@@ -35,13 +35,13 @@ impl Boundaries {
         self.began.is_some()
     }
 
-    /// Returns true if the transaction ends after a record. `is_last` is true if the record ends a
-    /// source transaction.
+    /// Returns true if the Kafka transaction must be committed after the current record. `is_last`
+    /// is true if the record ends a source transaction.
     pub(crate) fn ends_at_record(&self, is_last: bool) -> bool {
         is_last && self.is_open() && self.boundary == Boundary::Connector
     }
 
-    /// Returns true if the transaction ends after the current poll.
+    /// Returns true if the Kafka transaction must be committed after the current poll.
     pub(crate) fn ends_at_poll(&self, now: Instant, in_transaction: bool) -> bool {
         let Some(began) = self.began else { return false };
         let open = now.saturating_duration_since(began);
@@ -54,8 +54,8 @@ impl Boundaries {
         open >= self.timeout / 2 || (due && !in_transaction)
     }
 
-    /// Returns true if the open transaction is committed when the task stops. With the `Connector`
-    /// boundary, a partial source transaction is not.
+    /// Returns true if a stopping task should commit its open Kafka transaction. With
+    /// `transaction.boundary=connector`, returns false in the middle of a source transaction.
     pub(crate) fn ends_at_stop(&self, in_transaction: bool) -> bool {
         self.boundary != Boundary::Connector || !in_transaction
     }

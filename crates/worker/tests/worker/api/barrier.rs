@@ -14,8 +14,8 @@ use crate::support::trail;
 
 const PATH: &str = "/highwater/v1/connectors/a/barrier";
 
-/// Asserts that the trail topic has every committed source event, and that all its records precede
-/// the offset in the barrier response `answer`.
+/// Asserts that the change topic contains every committed source event. Also asserts that all its
+/// records are below the end offset in the barrier response `answer`.
 async fn assert_complete(bench: &Bench, answer: &Value) {
     let offset: i64 = answer["offset"].as_str().unwrap().parse().unwrap();
     let records = trail::all(&bench.reader, "shop").await;

@@ -23,7 +23,7 @@ fn enabled(bootstrap: &str) -> WorkerConfig {
     config
 }
 
-/// Returns the trail's rows once no transaction is open.
+/// Waits until no Kafka transaction is open, then returns the records of the source's change topic.
 async fn settled(reader: &Reader) -> Vec<Row> {
     let ended = async {
         loop {
@@ -49,8 +49,8 @@ fn boundary(which: &str) -> Value {
     wanted
 }
 
-/// Kills `lives` workers at random moments, each with a random transaction boundary, and then lets
-/// one finish.
+/// Starts and kills a worker `lives` times, at random moments and with random
+/// `transaction.boundary` values. Then runs one more worker to completion.
 async fn is_killed(bootstrap: &str, server: &Server, lives: u64, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     for life in 0..lives {

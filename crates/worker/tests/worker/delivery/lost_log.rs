@@ -107,7 +107,8 @@ async fn records_deleted_by_retention_pass_the_tail_check() {
     life.worker.shutdown().await;
 }
 
-/// Backs up the log without the trail's last batch, into `backup` in the returned folder.
+/// Creates a backup of the log that lacks the last batch of the source's change topic. The backup
+/// is in the `backup` subfolder of the returned folder.
 fn backup_of_before(bench: &Bench) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let [whole, data, backup] = ["whole", "data", "backup"].map(|name| dir.path().join(name));

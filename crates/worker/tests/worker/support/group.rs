@@ -102,9 +102,9 @@ impl Group {
 
     /// Waits for `count` more heartbeat requests from the worker.
     ///
-    /// After three heartbeats, the worker has seen a newly set error code. The first may already
-    /// have been in flight. The second receives the code, and the third is sent after that
-    /// response.
+    /// Wait for three to be sure that the worker has seen a newly set error code. The first
+    /// heartbeat may have been sent before the code was set. The second receives the code, and the
+    /// third shows that the worker has read that response.
     pub(crate) async fn beats(&self, count: usize) {
         let mut beats = self.said.beats.subscribe();
         let goal = *beats.borrow() + count;

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use crate::support::barrier::Barrier;
 use crate::support::trail;
 
-/// A position in the history: the next event to deliver.
+/// The position of the next event to deliver in the fake source's sequence of transactions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct EventPosition {
     pub(crate) tx: u64,
@@ -113,7 +113,7 @@ pub(crate) struct State {
     pub(crate) hold: Option<Result<Hold, ConnectorError>>,
     /// The source offset passed to each call of `SourceConnector::release`.
     pub(crate) released: Vec<Option<SourceOffset>>,
-    /// Maximum number of events to yield, across all worker runs.
+    /// Maximum total number of events that the fake source returns, counted across worker restarts.
     pub(crate) dam: Option<u64>,
     /// An error that every validation returns.
     pub(crate) misfit: Option<ConnectorError>,
@@ -391,8 +391,8 @@ struct FakeTask {
     at: EventPosition,
     describe: bool,
     journals: bool,
-    /// The position after all committed transactions at the last `request_barrier` call. The task
-    /// has passed the barrier once it reaches this position.
+    /// The end of the committed transactions when `request_barrier` was last called. The task
+    /// reports that it has caught up once it reaches this position.
     barrier: Option<EventPosition>,
 }
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::support::source::EventPosition;
 
-/// One record of the trail.
+/// A record read from the fake source's change topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Row {
     pub(crate) offset: i64,

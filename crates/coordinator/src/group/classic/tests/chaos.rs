@@ -10,7 +10,7 @@ use crate::group::classic::GroupState;
 
 const CLIENTS: usize = 5;
 
-/// A client's own view of its membership.
+/// A simulated client and what it knows about its own group membership.
 #[derive(Default)]
 struct Client {
     instance_id: Option<String>,
@@ -18,23 +18,26 @@ struct Client {
     generation: i32,
     joining: Option<Ticket>,
     syncing: Option<Ticket>,
-    /// Member ids to assign, if this client is the leader.
+    /// The ids of the members for which this client must compute assignments. Empty unless the
+    /// client is the group leader.
     led: Vec<String>,
     assigned: bool,
-    /// Flips the client's assignor preference, which forces a rebalance.
+    /// Whether the client lists its two assignors in reverse order. The test toggles this flag to
+    /// force a rebalance.
     flavour: bool,
 }
 
 struct World {
     stage: Stage,
     clients: Vec<Client>,
-    /// Number of coordinator crashes so far. An unstored generation id may be reused after one.
+    /// The number of coordinator crashes so far. Generations are tracked per crash count, because a
+    /// crash can cause a generation id that was never stored to be used again.
     life: u32,
     leaders: HashMap<(u32, i32), String>,
     protocols: HashMap<(u32, i32), Option<String>>,
     /// Every assignment ever written, with its generation.
     durable: BTreeSet<(i32, Vec<u8>)>,
-    /// Replaced member ids of static members, with their instance ids.
+    /// Maps each former member id of a static member to the member's `group.instance.id`.
     fenced: BTreeMap<String, String>,
     waiting: BTreeSet<Ticket>,
 }

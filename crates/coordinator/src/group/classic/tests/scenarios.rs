@@ -1,4 +1,5 @@
-//! One scenario per test, each matching Apache Kafka's coordinator.
+//! Tests that the group state machine behaves like Apache Kafka's coordinator in specific
+//! scenarios.
 
 use super::*;
 use crate::group::classic::GroupState;
@@ -54,7 +55,8 @@ fn two_members_form_a_stable_group() {
     assert!(stage.group.is_subscribed("t") && !stage.group.is_subscribed("u"));
 }
 
-/// Before version 4, a new member is admitted immediately.
+/// Before JoinGroup version 4, a new member is admitted at its first request, without first
+/// fetching a member id.
 #[test]
 fn old_client_joins_without_member_id_required() {
     let mut stage = Stage::new();
@@ -200,7 +202,8 @@ fn a_commit_needs_its_generation_or_an_empty_group() {
     assert_eq!(stage.group.check_commit(3, &follower, None, true), Ok(()));
 }
 
-/// KIP-345 and KIP-814.
+/// A restarted static member keeps its generation and assignment, and its old member id is fenced
+/// (KIP-345). A restarted leader is told not to compute new assignments (KIP-814).
 #[test]
 fn static_member_rejoins_without_a_rebalance() {
     let mut stage = Stage::new();
@@ -254,8 +257,8 @@ fn static_member_with_a_new_protocol_starts_a_rebalance() {
     assert_eq!((joined.generation_id, joined.protocol_name), (2, Some("b".to_owned())));
 }
 
-/// A static member's second instance takes over, and the first one's waiting request is fenced
-/// immediately.
+/// When two clients join with the same `group.instance.id`, the second replaces the first. The
+/// first client's waiting JoinGroup request fails at once with `FENCED_INSTANCE_ID`.
 #[test]
 fn later_static_member_fences_the_earlier_one() {
     let mut stage = Stage::new();
@@ -317,7 +320,8 @@ fn initial_rebalance_delay_waits_for_more_members() {
     assert_eq!((joined.generation_id, joined.members.len()), (1, 2));
 }
 
-/// Pending member ids use memory as members do, so both count toward the limit for all groups.
+/// A member id that was issued but not yet used to join takes memory, so it must count toward the
+/// coordinator's memory limit.
 #[test]
 fn pending_member_ids_count_toward_memory_use() {
     let mut stage = Stage::new();

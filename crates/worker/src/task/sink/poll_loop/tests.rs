@@ -376,7 +376,8 @@ async fn offsets_advance_past_dropped_records() {
     assert!(rig.shelves.shelf().given.is_empty());
 }
 
-/// Every second record is dropped, while the sink fails, accepts partial batches and is killed.
+/// Checks that the committed offset never skips an undelivered record. A transform drops every
+/// second record, while the sink fails, accepts partial batches and is killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_records_never_advance_the_offset_past_undelivered_ones() {
     let rig = Rig::start(1).await;

@@ -70,17 +70,18 @@ fn step() -> impl Strategy<Value = Step> {
 struct Model {
     /// Next position of the source.
     at: u64,
-    /// Sent and not acknowledged: sequence, ordinal, partition.
+    /// The unacknowledged records, each as its send sequence number, source position and partition.
     in_flight: Vec<(u64, u64, i32)>,
     sequence: u64,
     /// Number of acknowledged records, which is also the next log offset.
     acknowledged: i64,
-    /// The newest ordinal up to which every record is acknowledged.
+    /// The latest source position up to which every record is acknowledged.
     covered: u64,
     /// The last record of each partition since the previous offset record.
     touched: BTreeMap<i32, (i64, u64)>,
     tail: BTreeMap<i32, (i64, u64)>,
-    /// The offset record in flight, and whether the source is told once it is stored.
+    /// The source position that is being stored, and whether it must be confirmed to the source
+    /// afterwards.
     storing: Option<(u64, bool)>,
     stored: u64,
     failed: bool,
