@@ -152,7 +152,7 @@ async fn slot(rig: &Rig, name: &str) {
 /// Creates a test database with replication slots for each configuration in `RUNS`, and then writes
 /// rows of all tested types.
 async fn rig(server: &PostgresServer) -> Rig {
-    let mut rig = Rig::on(server, include_str!("keys_schema.sql")).await;
+    let mut rig = Rig::on(server, include_str!("../fixtures/keys_schema.sql")).await;
     rig.sql("CREATE TABLE z_last (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR ALL TABLES")
         .await;
     for run in &RUNS {
@@ -162,7 +162,9 @@ async fn rig(server: &PostgresServer) -> Rig {
         }
     }
     slot(&rig, "taken_over").await;
-    for statement in include_str!("keys_rows.sql").lines().filter(|line| !line.starts_with("--")) {
+    for statement in
+        include_str!("../fixtures/keys_rows.sql").lines().filter(|line| !line.starts_with("--"))
+    {
         rig.sql(statement).await;
     }
     rig.sql("INSERT INTO z_last VALUES (1)").await;
