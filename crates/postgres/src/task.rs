@@ -95,8 +95,10 @@ impl PostgresTask {
             (Phase::Snapshot(opened), _) => {
                 match opened.first.as_mut().filter(|it| !it.is_finished()) {
                     Some(first) => {
-                        let limits = (self.settings.fetch_size, Instant::now() + POLL);
-                        first.read((&mut opened.delivery, store.as_ref()), limits, items).await
+                        let (most, deadline) = (self.settings.fetch_size, Instant::now() + POLL);
+                        first
+                            .read(&mut opened.delivery, store.as_ref(), most, deadline, items)
+                            .await
                     }
                     None => self.leave_snapshot(store).await,
                 }
@@ -126,8 +128,7 @@ impl PostgresTask {
             return store.store(&delivery.tracker.position(delivery.at).offset()).await;
         }
         let is_stored = self.stored == State::Streaming;
-        let mut stream =
-            Stream::start((&self.settings, store), opening, delivery, is_stored).await?;
+        let mut stream = Stream::start(&self.settings, store, opening, delivery, is_stored).await?;
         if self.has_barrier {
             stream.request_barrier();
         }
@@ -175,7 +176,7 @@ impl SourceTask for PostgresTask {
             return Ok(());
         }
         let stream =
-            Stream::start((&self.settings, &store), opened.opening, opened.delivery, true).await?;
+            Stream::start(&self.settings, &store, opened.opening, opened.delivery, true).await?;
         self.phase = Phase::Streaming(Box::new(stream));
         Ok(())
     }

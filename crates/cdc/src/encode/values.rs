@@ -43,7 +43,8 @@ impl ValuesEncoder {
     pub(crate) fn message<R, S: SourceFields>(
         &self,
         change: &Change<'_, R, S>,
-        (prefix, content): (&str, &[u8]),
+        prefix: &str,
+        content: &[u8],
     ) -> Result<[SchemaAndValue; 2], ValueError> {
         let [key_schema, block_schema, value_schema] = self.format.message_schemas(change.table);
         let [mut key, mut block, mut value] =

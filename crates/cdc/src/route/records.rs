@@ -189,8 +189,9 @@ impl RecordFactory {
         message: (&str, &[u8]),
         position: Arc<dyn Position>,
     ) -> Result<SourceRecord, ValueError> {
-        let record =
-            self.side(&change.table.topic, self.values.message(change, message)?, position);
+        let (prefix, content) = message;
+        let values = self.values.message(change, prefix, content)?;
+        let record = self.side(&change.table.topic, values, position);
         let hw = self.empty(change, 0, ColumnStates::default(), Arc::clone(&record.position)).hw;
         Ok(SourceRecord { hw, ..record })
     }

@@ -45,7 +45,8 @@ impl Search {
     pub fn new(
         table: &TableSchema,
         topics: &TopicRegistry,
-        (position, generation): (String, Generation),
+        position: String,
+        generation: Generation,
     ) -> Self {
         let (topic, names) = (Arc::clone(table.topic()), table.names.clone());
         Self { is_shared: topics.is_shared(&topic), topic, names, position, generation }
@@ -172,7 +173,7 @@ mod tests {
         others.iter().for_each(|other| topics.remember(other, "t"));
         let table =
             TableSchema::new(names, topics.claim("own", "t").unwrap(), 1, vec![], Key::None);
-        Search::new(&table, &topics, (String::new(), Generation::mint()))
+        Search::new(&table, &topics, String::new(), Generation::mint())
     }
 
     fn envelope(connector: &str, names: &str) -> String {

@@ -272,7 +272,7 @@ impl EventBuilder {
         let Skipped { insert, update, delete, .. } = self.skipped;
         let is_skipped =
             [(b'I', insert), (b'U', update), (b'D', delete)].contains(&(tag.unwrap_or(0), true));
-        let Some(table) = self.table(oid, (true, is_skipped), commit.lsn, out)? else {
+        let Some(table) = self.table(oid, true, is_skipped, commit.lsn, out)? else {
             return Ok(());
         };
         // The change log cannot apply such a row, so a chunk that lacks it is read again.
@@ -453,7 +453,7 @@ impl EventBuilder {
             signal::take_row(&mut self.delivery, new);
             self.wants_survey = true;
         }
-        let table = self.table(oid, (is_row, is_skipped), lsn, out)?;
+        let table = self.table(oid, is_row, is_skipped, lsn, out)?;
         if !is_row {
             self.delivery.tracker.note_truncation(oid, commit);
         }
@@ -537,7 +537,8 @@ impl EventBuilder {
     fn table(
         &mut self,
         oid: u32,
-        (is_row, is_skipped): (bool, bool),
+        is_row: bool,
+        is_skipped: bool,
         lsn: Lsn,
         out: &mut Vec<SourceItem>,
     ) -> Result<Option<Arc<Table>>, ConnectorError> {
@@ -600,7 +601,7 @@ impl EventBuilder {
             let siblings = tracker.under_root(&known.name).filter(|it| !it.is_partitioned);
             let siblings = siblings.map(|it| (&it.name, it.ancestor_names()));
             let filter = &self.delivery.output.settings.filter;
-            check_new_partition(filter, &known.name, (&partition.name, &own.ancestors), siblings)?;
+            check_new_partition(filter, &known.name, &partition.name, &own.ancestors, siblings)?;
             let names = [&partition.name].into_iter().chain(&own.ancestors).chain(&own.related);
             restricted.extend(tracker.restricting(names, &known.relation));
         }
@@ -692,7 +693,7 @@ impl EventBuilder {
             let Some(origin) = open.count(|| MESSAGES.to_owned(), 1, floor) else { return Ok(()) };
             let position =
                 self.delivery.tracker.position((floor, partial(commit_lsn, origin.index + 1)));
-            let record = self.delivery.output.message(message, (origin, xid, lsn), position)?;
+            let record = self.delivery.output.message(message, origin, xid, lsn, position)?;
             self.delivery.output.shared.records.push(record);
             self.hold(out);
         } else if lsn > floor {
@@ -710,7 +711,9 @@ impl EventBuilder {
             };
             let record = self.delivery.output.message(
                 message,
-                (origin, None, lsn),
+                origin,
+                None,
+                lsn,
                 self.delivery.tracker.position(at),
             )?;
             out.push(SourceItem::Record(SourceRecord { boundary: at.1.is_none(), ..record }));

@@ -65,7 +65,8 @@ impl Input {
         settings: Arc<Settings>,
         mut session: Session,
         protocol: Protocol,
-        (from, stored): (Lsn, Lsn),
+        from: Lsn,
+        stored: Lsn,
     ) -> Result<Self, ConnectorError> {
         if protocol.is_raw {
             // The server would end the stream at a value that is not UTF-8, whatever its table.

@@ -111,7 +111,8 @@ impl Stream {
     /// # Errors
     /// When the server rejects the start of replication.
     pub(crate) async fn start(
-        (settings, store): (&Arc<Settings>, &Arc<dyn TaskStore>),
+        settings: &Arc<Settings>,
+        store: &Arc<dyn TaskStore>,
         Opening { session, protocol, running }: Opening,
         delivery: Delivery,
         is_snapshot_stored: bool,
@@ -119,7 +120,7 @@ impl Stream {
         let (stored, external) =
             (delivery.at, delivery.tracker.header().next_external_signal.clone());
         Ok(Self {
-            input: Input::start(Arc::clone(settings), session, protocol, (stored.0, stored.0))
+            input: Input::start(Arc::clone(settings), session, protocol, stored.0, stored.0)
                 .await?,
             external_signals: external
                 .filter(|_| settings.options.signal_topic.is_some())

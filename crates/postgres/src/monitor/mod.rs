@@ -198,15 +198,15 @@ async fn check(settings: &Settings, shared: &Mutex<Shared>) -> Result<(), Connec
         shared.lock().trouble = Some(trouble);
         return Ok(());
     }
-    let found = survey::widen(settings, &catalog, found, &files).await?;
-    if let Err(trouble) = preflight::lineage::check(settings, &found.0) {
+    let (inventory, point) = survey::widen(settings, &catalog, found, &files).await?;
+    if let Err(trouble) = preflight::lineage::check(settings, &inventory) {
         shared.lock().trouble = Some(trouble);
         return Ok(());
     }
     let mut findings = preflight::server_warnings(settings, &catalog.capacity().await?);
-    findings.extend(preflight::warnings(settings, &found.0));
-    let has_unpublished = matches!(plan(settings, &found.0, false), Ok(Plan::Add(_)));
-    let survey = survey::survey(&catalog, found, &files).await?;
+    findings.extend(preflight::warnings(settings, &inventory));
+    let has_unpublished = matches!(plan(settings, &inventory, false), Ok(Plan::Add(_)));
+    let survey = survey::survey(&catalog, inventory, point, &files).await?;
     let survey = Survey { barriers, has_unpublished, ..survey };
     let mut shared = shared.lock();
     shared.warn(findings);

@@ -124,7 +124,8 @@ pub(crate) async fn empty_tables(
 /// When the server cannot be queried, or one of the queried tables is locked.
 pub(crate) async fn survey(
     catalog: &Catalog,
-    (inventory, mut point): (Inventory, QueryPoint),
+    inventory: Inventory,
+    mut point: QueryPoint,
     files: &Files,
 ) -> Result<Survey, ConnectorError> {
     let empty = empty_tables(catalog, &inventory, files).await?;

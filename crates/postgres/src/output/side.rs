@@ -35,7 +35,9 @@ impl Output {
     pub(crate) fn message(
         &mut self,
         message: (&str, &[u8]),
-        (origin, xid, lsn): (Origin<'_>, Option<u32>, Lsn),
+        origin: Origin<'_>,
+        xid: Option<u32>,
+        lsn: Lsn,
         position: Arc<dyn Position>,
     ) -> Result<SourceRecord, ConnectorError> {
         let source = self.source(xid, lsn);

@@ -77,7 +77,8 @@ pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), Co
 pub(crate) fn check_new_partition<'a>(
     filter: &Filter,
     root: &TableName,
-    (name, ancestors): (&TableName, &[TableName]),
+    name: &TableName,
+    ancestors: &[TableName],
     mut siblings: impl Iterator<Item = (&'a TableName, Vec<TableName>)>,
 ) -> Result<(), ConnectorError> {
     if is_excluded(filter, root, name, ancestors)

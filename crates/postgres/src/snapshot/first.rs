@@ -205,8 +205,10 @@ impl FirstReader {
     /// When the server fails or a row cannot be delivered.
     pub(crate) async fn read(
         &mut self,
-        (delivery, store): (&mut Delivery, &dyn TaskStore),
-        (most, deadline): (usize, Instant),
+        delivery: &mut Delivery,
+        store: &dyn TaskStore,
+        most: usize,
+        deadline: Instant,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let ended = || connection("a snapshot reader ended early");
@@ -237,7 +239,7 @@ impl FirstReader {
                 }
                 (Piece::Chunk { .. }, None) => return Err(ended()),
                 (Piece::Table { target, layout, is_resumed }, _) => {
-                    self.begin(&target, layout, is_resumed, (delivery, store), items).await?;
+                    self.begin(&target, layout, is_resumed, delivery, store, items).await?;
                 }
             }
         }
@@ -280,7 +282,8 @@ impl FirstReader {
         target: &Target,
         layout: Arc<Layout>,
         is_resumed: bool,
-        (delivery, store): (&mut Delivery, &dyn TaskStore),
+        delivery: &mut Delivery,
+        store: &dyn TaskStore,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
         let name = &target.name;
@@ -291,7 +294,7 @@ impl FirstReader {
         if self.is_resumed && delivery.output.is_per_table() {
             let first = delivery.tracker.snapshots(name).and_then(|it| it.first.as_ref());
             let from = first.map_or(0, |first| first.index);
-            recovery::load_delivered(delivery, store, table.schema.topic(), (from, Lsn(u64::MAX)))
+            recovery::load_delivered(delivery, store, table.schema.topic(), from, Lsn(u64::MAX))
                 .await?;
         }
         if !is_resumed {

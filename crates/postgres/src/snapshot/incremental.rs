@@ -222,7 +222,7 @@ impl Incremental {
             Step::Sweep(table, began) => {
                 let (sender, keys) = mpsc::channel(4);
                 let topics = &turn.delivery.output.shared.topics;
-                let search = Search::new(&table.schema, topics, (began.0.sortable(), began.1));
+                let search = Search::new(&table.schema, topics, began.0.sortable(), began.1);
                 let work = Background::spawn(search.run(Arc::clone(turn.store), sender));
                 Step::Deleting(table, keys, work)
             }
@@ -260,7 +260,8 @@ impl Incremental {
                     delivery,
                     turn.store.as_ref(),
                     &topic,
-                    (job.cursor.index, self.started),
+                    job.cursor.index,
+                    self.started,
                 )
                 .await?;
             }

@@ -73,7 +73,8 @@ pub(super) fn spawn(
 /// Begins a transaction that reads a table in the exported snapshot. Returns the SQL condition that
 /// selects the rows to read.
 async fn open(
-    (settings, catalog): (&Settings, &Catalog),
+    settings: &Settings,
+    catalog: &Catalog,
     target: &Target,
     exported: &str,
 ) -> Result<String, ConnectorError> {
@@ -107,7 +108,7 @@ impl Planner {
     }
 
     async fn open(&self, target: &Target) -> Result<String, ConnectorError> {
-        open((&self.settings, &self.catalog), target, &self.exported).await
+        open(&self.settings, &self.catalog, target, &self.exported).await
     }
 
     async fn has_rows(&self, target: &Target, range: &str) -> Result<bool, ConnectorError> {
@@ -191,7 +192,7 @@ impl Planner {
                     None => Catalog::connect(&settings.login).await?,
                 };
                 let condition =
-                    open((&settings, &catalog), &target, &exported).await? + " AND " + &condition;
+                    open(&settings, &catalog, &target, &exported).await? + " AND " + &condition;
                 copy(&catalog, &target, &layout, &condition, &sender).await.map(|()| catalog)
             };
             let (end, catalog) =

@@ -171,7 +171,8 @@ pub(super) async fn load_delivered(
     delivery: &mut Delivery,
     store: &dyn TaskStore,
     topic: &str,
-    (from, started): (u64, Lsn),
+    from: u64,
+    started: Lsn,
 ) -> Result<(), ConnectorError> {
     let Delivery { output, index, .. } = delivery;
     let (generation, started) = (output.generation(), started.sortable());

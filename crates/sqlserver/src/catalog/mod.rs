@@ -152,9 +152,9 @@ impl Catalog {
             self.selected.entry(name.clone()).or_default().push(index);
             let parts = || {
                 let keys = keys.get(&instance.source.id).map_or(&[][..], Vec::as_slice);
-                let columns =
-                    (&columns.get(&instance.id)?[..], &columns.get(&instance.source.id)?[..]);
-                layout(captured.get(&instance.id)?, columns, keys, instance.last_ddl)
+                let stored = columns.get(&instance.id)?;
+                let source = columns.get(&instance.source.id)?;
+                layout(captured.get(&instance.id)?, stored, source, keys, instance.last_ddl)
             };
             let Some(layout) = parts() else { continue };
             let masked = layout.columns.iter().filter(|column| {
@@ -251,7 +251,8 @@ fn sql_type(row: &Fields) -> SqlType {
 /// and `KEYS` queries. `COLUMNS` covers both the source table and the change table.
 fn layout(
     captured: &[Fields],
-    (stored, source): (&[Fields], &[Fields]),
+    stored: &[Fields],
+    source: &[Fields],
     keys: &[Fields],
     last_ddl: Option<Lsn>,
 ) -> Option<Layout> {

@@ -221,7 +221,7 @@ impl SqlServer {
         budget: usize,
     ) -> Result<(Vec<ChangeRow>, bool), Failure> {
         let top = table.page_rows(self.settings.page_rows, budget);
-        let query = sql::changes((&table.instance.name, &table.change_list), (*cursor, upper), top);
+        let query = sql::changes(&table.instance.name, &table.change_list, *cursor, upper, top);
         let page = self.session.connection.page(query, top, budget).await?;
         table.observe(&page);
         let rows = page.rows.into_iter().map(|values| change_row(table.instance.id, values));

@@ -217,7 +217,7 @@ pub(crate) fn visible_rows(name: &TableName) -> Query {
 
 /// Returns a query that yields a row if any row of the table meets the condition.
 pub(crate) fn any_row(name: &TableName, condition: Option<&str>) -> Query {
-    chunk((name, "NULL"), (&[], &[]), condition, Some(1))
+    chunk(name, "NULL", &[], &[], condition, Some(1))
 }
 
 /// Returns a query for the highest LSN of each capture instance. Based on Estuary's
@@ -294,11 +294,7 @@ pub(crate) enum After {
 ///
 /// To resume inside a transaction, the query uses a union of index ranges. With an equivalent `OR`
 /// condition, the server usually scans the change table from its start (debezium/dbz#2692).
-pub(crate) fn changes(
-    (instance, list): (&str, &str),
-    (after, upper): (After, Lsn),
-    rows: usize,
-) -> Query {
+pub(crate) fn changes(instance: &str, list: &str, after: After, upper: Lsn, rows: usize) -> Query {
     const ORDER: &str =
         "ORDER BY [__$start_lsn] ASC, [__$command_id] ASC, [__$seqval] ASC, [__$operation] ASC";
     const LATER_COMMITS: &str = "[__$start_lsn] > @P1 AND [__$start_lsn] <= @P2";
@@ -338,8 +334,10 @@ pub(crate) fn changes(
 /// Returns a query for the next snapshot chunk. Without `rows` it reads the whole table, in any
 /// order. Based on Estuary's `buildScanQuery`.
 pub(crate) fn chunk(
-    (name, list): (&TableName, &str),
-    (order, frontier): (&[SortColumn<'_>], &[String]),
+    name: &TableName,
+    list: &str,
+    order: &[SortColumn<'_>],
+    frontier: &[String],
     condition: Option<&str>,
     rows: Option<usize>,
 ) -> Query {

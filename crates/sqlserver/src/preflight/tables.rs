@@ -96,8 +96,8 @@ pub(super) async fn unreadable(
         let Some(name) = &instance.table else { continue };
         let layout = catalog.layout(instance, database);
         if layout.is_ok() && settings.source.snapshot.streams() {
-            let range = (After::Transaction(Lsn::ZERO), Lsn::ZERO);
-            match connection.all(sql::changes((&instance.name, "NULL"), range, 0)).await {
+            let after = After::Transaction(Lsn::ZERO);
+            match connection.all(sql::changes(&instance.name, "NULL", after, Lsn::ZERO, 0)).await {
                 Err(failure) if failure.is_missing_column() => {
                     errors.push(database.outdated(&failure));
                 }
@@ -111,7 +111,7 @@ pub(super) async fn unreadable(
         {
             Ok(layout) if settings.source.snapshot.reads_data() => {
                 let [_, list] = sql::select_lists(layout, |_| true);
-                let trial = sql::chunk((name, &list), (&[], &[]), None, Some(0));
+                let trial = sql::chunk(name, &list, &[], &[], None, Some(0));
                 match connection.all(trial).await {
                     Err(failure) if failure.is_denied() => errors.push(denied(database, name)),
                     other => drop(other?),

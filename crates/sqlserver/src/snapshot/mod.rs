@@ -168,10 +168,16 @@ impl SqlServer {
         let begun = self.reading(&table.name).filter(|reading| reading.order == order).cloned();
         let frontier = begun.as_ref().map_or(&[][..], |reading| &reading.frontier);
         let limit = table.page_rows(self.settings.source.chunk_rows, PAGE_BYTES);
-        let (source, condition) =
-            ((&table.name, &*table.source_list), chunk.job.condition.as_deref());
+        let condition = chunk.job.condition.as_deref();
         // One more row shows whether the chunk's last row is the table's.
-        let query = sql::chunk(source, (&columns, frontier), condition, Some(limit + 1));
+        let query = sql::chunk(
+            &table.name,
+            &table.source_list,
+            &columns,
+            frontier,
+            condition,
+            Some(limit + 1),
+        );
         let mut page = match reader.page(query, limit + 1, PAGE_BYTES).await {
             Ok(page) => page,
             Err(failure) => return Ok(ChunkEnd::Failed(failure)),
@@ -216,8 +222,8 @@ impl SqlServer {
             return Ok(ChunkEnd::More);
         }
         let table = Arc::clone(&chunk.table);
-        let source = (&table.name, table.source_list.as_str());
-        let query = sql::chunk(source, (&[], &[]), chunk.job.condition.as_deref(), None);
+        let condition = chunk.job.condition.as_deref();
+        let query = sql::chunk(&table.name, &table.source_list, &[], &[], condition, None);
         let mut rows = match reader.query(query).await {
             Ok(rows) => rows,
             Err(failure) => return Ok(ChunkEnd::Failed(failure)),

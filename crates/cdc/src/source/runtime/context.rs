@@ -312,7 +312,7 @@ impl<S: DatabaseSource> Context<S> {
         // The search must not start before the log has all rows of the snapshot.
         self.checkpoint_and_wait().await?;
         let (sender, mut found) = mpsc::channel(4);
-        let search = Search::new(table, &self.output.topics, (began, self.output.generation()));
+        let search = Search::new(table, &self.output.topics, began, self.output.generation());
         let _search = Background::spawn(search.run(Arc::clone(&self.store), sender));
         let (position, dialect) = (self.position(), self.shared().dialect);
         let ended = || Err(dialect.transient("the search for vanished keys ended early"));
