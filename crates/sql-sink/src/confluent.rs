@@ -12,7 +12,8 @@ use crate::types::Engine;
 
 const NAME_FORMATS: [&str; 2] = ["table.name.format", "collection.name.format"];
 
-/// Confluent's keys that have another name in the SQL sink.
+/// The configuration keys of Confluent's JDBC sink that correspond to a differently named key of
+/// Highwater's SQL sink.
 const ALIASES: &[Alias] = &[
     Alias {
         name: "connection.user",
@@ -65,7 +66,8 @@ const WITHOUT_EFFECT: [&str; 9] = [
     "trim.sensitive.log",
 ];
 
-/// Returns the keys that Confluent's sink has and Highwater's class does not.
+/// Returns the configuration keys that only the emulation of Confluent's JDBC sink defines, such as
+/// `auto.create`.
 pub(crate) fn keys() -> Vec<ConfigKey> {
     const DIALECTS: &[&str] = &["", "PostgreSqlDatabaseDialect", "MySqlDatabaseDialect"];
     let mut all: Vec<ConfigKey> = ALIASES.iter().map(Alias::key).collect();
@@ -74,13 +76,13 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
         "auto.create": Boolean, Some("false"), Medium;
         /// Whether the sink adds a column that a table lacks.
         "auto.evolve": Boolean, Some("false"), Medium;
-        /// The URL selects the dialect.
+        /// Accepted for compatibility. The SQL dialect is always determined from connection.url.
         "dialect.name": Choice(DIALECTS), Some(""), Low;
-        /// Times are always written in UTC.
+        /// The time zone in which times are written. Only UTC is supported.
         "db.timezone": Choice(crate::keys::UTC), Some("UTC"), Low;
-        /// Dates are always written in UTC.
+        /// The time zone in which dates are written. Both accepted values mean UTC.
         "date.timezone": Choice(&["DB_TIMEZONE", "UTC"]), Some("DB_TIMEZONE"), Low;
-        /// NULL is always written as NULL.
+        /// Whether a NULL is replaced with the field's default value. Only false is supported.
         "replace.null.with.default": Choice(&["false"]), Some("false"), Low;
     });
     let reason =
@@ -107,7 +109,7 @@ pub(crate) fn leftovers() -> impl Iterator<Item = ConfigKey> {
     })
 }
 
-/// Reads the settings of a connector that has Confluent's class.
+/// Parses the configuration of a connector whose `connector.class` is Confluent's JDBC sink.
 pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Settings, Problem> {
     let config = driver::applied(ALIASES, definition, given)?;
     let format_key = NAME_FORMATS[usize::from(config.given(NAME_FORMATS[0]).is_none())];

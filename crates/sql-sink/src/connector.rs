@@ -12,7 +12,8 @@ use crate::target::Target;
 use crate::write::SqlSinkTask;
 use crate::{confluent, keys};
 
-/// The product whose class name, keys and defaults a connector has.
+/// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
+/// keys and defaults.
 #[derive(Clone, Copy)]
 enum Class {
     Highwater,

@@ -43,7 +43,8 @@ pub(crate) fn bad_record(what: impl Into<String>) -> ConnectorError {
     ConnectorError { kind: ErrorKind::Data, ..stop(code::RECORD, what, remedy) }
 }
 
-/// Returns the error for a record that the configuration cannot interpret.
+/// Returns the error for a record that the sink cannot decode with the configured converters,
+/// transforms and primary key settings.
 pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
     let remedy = "correct the connector's converters, transforms and primary.key settings";
     ConnectorError { remedy: remedy.to_owned(), ..bad_record(what) }

@@ -74,13 +74,15 @@ pub(crate) fn confluent() -> ConfigDef {
 pub(crate) fn debezium() -> ConfigDef {
     let mut all = with_defaults(&DEBEZIUM_DEFAULTS);
     all.extend(keys! {
-        /// Only Debezium's default is accepted. Use collection.name.format.
+        /// The class that names target tables. Only Debezium's default class is accepted. To change
+        /// table names, use collection.name.format.
         "collection.naming.strategy": Choice(TABLE_STRATEGIES), Some(""), Low;
         /// The former name of collection.naming.strategy.
         "table.naming.strategy": Choice(TABLE_STRATEGIES), Some(""), Low;
-        /// Only Debezium's default is accepted. Use the ReplaceField transform.
+        /// The class that names target columns. Only Debezium's default class is accepted. To
+        /// rename columns, use the ReplaceField transform.
         "column.naming.strategy": Choice(COLUMN_STRATEGIES), Some(""), Low;
-        /// Times are always written in UTC.
+        /// The time zone in which times are written. Only UTC is supported.
         "use.time.zone": Choice(UTC), Some("UTC"), Low;
         /// The former name of use.time.zone.
         "database.time_zone": Choice(UTC), Some("UTC"), Low;
@@ -93,87 +95,111 @@ pub(crate) fn debezium() -> ConfigDef {
 
 fn own() -> Vec<ConfigKey> {
     Vec::from(keys! {
-        /// The target database: postgres://HOST:PORT/DATABASE or mysql://HOST:PORT/DATABASE, in any form that
-        /// highwater capture accepts. The server reads no password, service or option file for it.
+        /// The URL of the target database: postgres://HOST:PORT/DATABASE or
+        /// mysql://HOST:PORT/DATABASE. Any URL form that the highwater capture command accepts is
+        /// valid. Password, service and option files on the server are not read.
         "connection.url": String, None, High;
         /// Database user. Overrides the user in the URL.
         "connection.username": String, Some(""), High;
         /// Password of the user. Overrides the password in the URL.
         "connection.password": Password, Some(""), High;
-        /// mirror: the table has the source's rows. soft_delete: deleted rows remain, with true in the
-        /// column __deleted. history: each change is appended as a row.
+        /// The way changes are stored in the target table. mirror: the table has the same rows as
+        /// the source. soft_delete: deleted rows remain, with true in the column __deleted.
+        /// history: each change is appended as a row.
         "write.mode": Choice(&["mirror", "soft_delete", "history"]), Some("mirror"), High;
-        /// The name of a record's table, as TABLE or SCHEMA.TABLE. It may contain ${topic}, ${source.db},
-        /// ${source.schema} and ${source.table}. Empty: the source's name.
+        /// The name of a record's target table, as TABLE or SCHEMA.TABLE. It may contain ${topic},
+        /// ${source.db}, ${source.schema} and ${source.table}. If empty, the source table's name is
+        /// used.
         "collection.name.format": String, Some(""), Medium;
-        /// The former name of collection.name.format. It takes precedence.
+        /// The former name of collection.name.format. If both are set, table.name.format is used.
         "table.name.format": String, Some(""), Low;
-        /// true: names keep their case. false: columns, and tables in PostgreSQL, are in lower case.
+        /// Whether table and column names keep their case in the target. If false, column names are
+        /// converted to lower case, and so are table names in PostgreSQL.
         "quote.identifiers": Boolean, Some("true"), Low;
-        /// none: the sink never changes a definition. basic: it creates tables and adds columns. widen: it
-        /// also widens column types. follow: it also renames and drops tables and columns, changes types and
-        /// keys, and writes partitions to their partitioned table.
+        /// The schema changes that the sink may make in the target. none: no changes. basic: it
+        /// creates tables and adds columns. widen: it also widens column types. follow: it also
+        /// renames and drops tables and columns, changes types and keys, and writes partitions to
+        /// their partitioned table.
         "schema.evolution": Choice(&["widen", "basic", "none", "follow"]), Some("widen"), Medium;
-        /// none: a table that the sink creates has only columns and a key. tables: it also gets the source's types,
-        /// NOT NULL, generated columns and indexes. full: also defaults, sequences and constraints. Needs schema.source.url.
+        /// The parts of a source table's definition that are copied when the sink creates a target
+        /// table. none: only the columns and the key. tables: also the source's types, NOT NULL,
+        /// generated columns and indexes. full: also defaults, sequences and constraints. The
+        /// values tables and full require schema.source.url.
         "schema.copy": Choice(&["none", "tables", "full"]), Some("none"), Medium;
-        /// The source database, whose catalog the sink reads for schema.copy, in the form of connection.url with a user.
+        /// The URL of the source database, from which schema.copy reads table definitions. It has
+        /// the same format as connection.url, and must include a user.
         "schema.source.url": String, Some(""), Low;
         /// Password of the user in schema.source.url.
         "schema.source.password": Password, Some(""), Low;
-        /// upsert: a row is inserted or updated by its key. insert: every new row image is inserted. update:
-        /// only existing rows are changed.
+        /// The way new and changed rows are written. upsert: a row is inserted or updated by its
+        /// key. insert: every new version of a row is inserted. update: only existing rows are
+        /// changed.
         "insert.mode": Choice(&["upsert", "insert", "update"]), Some("upsert"), Medium;
-        /// The origin of the key columns: the record's key, its value, its headers, its topic, partition and
-        /// offset (kafka), or none. Rows without a key are matched by all their values.
+        /// The part of a record that supplies the target table's key: its key (record_key), its
+        /// value (record_value), its headers (record_header), or its topic, partition and offset
+        /// (kafka). With none, rows have no key and are matched by all their values.
         "primary.key.mode": Choice(KEY_MODES), Some("record_key"), Medium;
-        /// The fields that form the key. Empty: all fields of the origin.
+        /// The fields that form the target table's key. If empty, the key has all fields of the
+        /// record part that primary.key.mode selects.
         "primary.key.fields": List, Some(""), Medium;
         /// Whether deletes and tombstones are applied.
         "delete.enabled": Boolean, Some("true"), Medium;
         /// Whether a truncate record deletes the table's rows.
         "truncate.enabled": Boolean, Some("true"), Medium;
-        /// Whether a complete snapshot deletes the rows that the source no longer has. It never does if
-        /// delete.enabled is false or insert.mode is insert.
+        /// Whether the sink deletes the target rows that a complete snapshot did not contain. No
+        /// rows are deleted if delete.enabled is false or insert.mode is insert.
         "snapshot.delete.enabled": Boolean, Some("true"), Medium;
-        /// Fields to write, each as FIELD or TOPIC:FIELD. Empty: all. Key fields are always written.
+        /// The record fields to write to the target, each as FIELD or TOPIC:FIELD. If empty, all
+        /// fields are written. Key fields are always written.
         "field.include.list": List, Some(""), Low;
-        /// Fields to leave out, in the same format. Cannot be combined with field.include.list.
+        /// The record fields that are not written to the target, each as FIELD or TOPIC:FIELD.
+        /// Cannot be combined with field.include.list.
         "field.exclude.list": List, Some(""), Low;
-        /// false: the target does not check foreign keys for the sink's writes. In PostgreSQL this also
-        /// disables triggers, and requires the right to set session_replication_role.
+        /// Whether the target checks foreign keys for the sink's writes. In PostgreSQL, false also
+        /// disables triggers, and requires the privilege to set session_replication_role.
         "foreign.key.checks": Boolean, Some("true"), Low;
-        /// true: a record that violates a foreign key is written again without checks, as if foreign.key.checks
-        /// were false, provided that the user has the right.
+        /// Whether a record that violates a foreign key is retried with foreign key checks
+        /// disabled. The database user needs the same privilege as for foreign.key.checks=false.
         "foreign.key.suspend.enabled": Boolean, Some("false"), Low;
-        /// true: a row that violates a unique index waits until the end of its source transaction, or until the changes
-        /// have caught up with a snapshot. It needs write.mode=mirror, insert.mode=upsert and one partition per task.
+        /// Whether a row that violates a unique index is retried later instead of failing at once.
+        /// The row waits until its source transaction ends, or until streamed changes have caught
+        /// up with a snapshot. Requires write.mode=mirror, insert.mode=upsert and one partition per
+        /// task.
         "unique.checks.deferred": Boolean, Some("false"), Low;
-        /// true: the target's foreign key actions and triggers may change other tables when a snapshot, a truncate
-        /// or a key change removes rows. false: the sink suspends them, or stops if it cannot.
+        /// Whether the target's foreign key actions and triggers may change other tables when a
+        /// snapshot, a truncate or a key change removes rows. If false, the sink disables the
+        /// actions and triggers for the removal, or stops if it cannot.
         "cleanup.cascade.enabled": Boolean, Some("false"), Low;
-        /// true: the task stops before it writes a table that appears to be the source table of its records.
+        /// Whether the task stops instead of writing to a target table that appears to be the
+        /// source table itself.
         "source.check.enabled": Boolean, Some("true"), Low;
-        /// true: fractional seconds that a column cannot hold are cut off, except in a key. false: such a value does not fit.
+        /// Whether fractional seconds are truncated to the precision of the target column. If
+        /// false, a value with too many digits is rejected. Key columns are never truncated.
         "time.truncate.enabled": Boolean, Some("false"), Low;
-        /// The value that PostgreSQL stores for a date that does not exist, such as 0000-00-00. epoch: 1970-01-01.
-        /// null_or_epoch: NULL, or 1970-01-01 in a NOT NULL column. error: such a value does not fit.
+        /// The value that PostgreSQL stores for a date that does not exist, such as 0000-00-00.
+        /// epoch: 1970-01-01. null_or_epoch: NULL, or 1970-01-01 in a NOT NULL column. error: the
+        /// value is rejected.
         "convert.zero.dates": Choice(&["error", "null", "epoch", "null_or_epoch"]), Some("error"), Low;
-        /// The treatment of NUL characters in text and jsonb for PostgreSQL. replace: each becomes U+FFFD.
+        /// The handling of NUL characters, which PostgreSQL cannot store in text or jsonb. error:
+        /// the value is rejected. remove: they are removed. replace: each becomes U+FFFD.
         "convert.nul.characters": Choice(&["error", "remove", "replace"]), Some("error"), Low;
         /// The value that MySQL stores for NaN and for infinite numbers and dates. clamp: the column's largest or
         /// smallest value, and NULL for NaN.
         "convert.infinities": Choice(&["error", "null", "clamp"]), Some("error"), Low;
-        /// round: a number is rounded to the scale of its decimal column, and in MySQL's JSON to a double.
+        /// The handling of a number with more digits than its target column stores. round: the
+        /// number is rounded to the scale of a decimal column, or to a double inside MySQL's JSON.
         /// round_or_null: in addition, a number that is too large for its column becomes NULL.
         "convert.long.decimals": Choice(&["error", "round", "round_or_null"]), Some("error"), Low;
-        /// true: MySQL's tinyint(1) is created as boolean in PostgreSQL, and every number except 0 is true.
+        /// Whether a MySQL tinyint(1) column is created as boolean in a PostgreSQL target. Every
+        /// number except 0 is then stored as true.
         "convert.tinyint.as.boolean": Boolean, Some("false"), Low;
-        /// trim: a char(n) value loses its trailing spaces in a column of another type. keep: they are stored.
+        /// The handling of trailing spaces when a source char(n) value is written to a target
+        /// column that is not char(n). keep: the spaces are stored. trim: the spaces are removed.
         "convert.char.padding": Choice(&["keep", "trim"]), Some("keep"), Low;
         /// The text that the source writes in place of an unchanged or unavailable value.
         "unavailable.value.placeholder": String, Some("__debezium_unavailable_value"), Low;
-        /// The most records that are written at once. A batch also ends at 4 MiB of records.
+        /// The maximum number of records in one batch of writes. A batch also ends when its records
+        /// reach 4 MiB.
         "batch.size": Int { min: 1, max: 1_000_000 }, Some("5000"), Low;
     })
 }

@@ -32,7 +32,8 @@ pub(crate) enum KeyMode {
     None,
 }
 
-/// The value of `schema.evolution`. Each level includes the previous one.
+/// The value of `schema.evolution`: the kinds of schema change that the sink may make in the
+/// target. Each variant also allows the changes of the variants before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Evolution {
     None,
@@ -41,7 +42,7 @@ pub(crate) enum Evolution {
     Follow,
 }
 
-/// The value of `schema.copy`.
+/// The value of `schema.copy`: how much of a source table's definition is copied to the target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Level {
     None,
@@ -86,7 +87,7 @@ pub(crate) struct Settings {
     /// group's committed offset, as in Debezium's sink.
     pub(crate) trusts_group: bool,
     pub(crate) address: Address,
-    /// The PostgreSQL schemas that the URL names.
+    /// The PostgreSQL schemas that are selected in `connection.url`, if any.
     pub(crate) schema: Option<SchemaChoice>,
     pub(crate) write_mode: WriteMode,
     pub(crate) name_format: NameFormat,
@@ -95,8 +96,8 @@ pub(crate) struct Settings {
     pub(crate) schema_copy: SchemaCopy,
     pub(crate) creates_tables: bool,
     pub(crate) adds_columns: bool,
-    /// The table naming rule of Confluent's JDBC sink, set only if the connector has that class.
-    /// The sink then also ignores Debezium's logical types.
+    /// The table naming rule of Confluent's JDBC sink. Set only if the connector emulates that
+    /// sink, in which case Debezium's logical types are also ignored.
     pub(crate) confluent: Option<TableNames>,
     pub(crate) insert_mode: InsertMode,
     pub(crate) key_mode: KeyMode,
@@ -227,8 +228,8 @@ impl Settings {
         }
     }
 
-    /// Returns true if the target is meant to have the source's rows and nothing else. A schema
-    /// change may remove values from the target only in that case.
+    /// Returns true if each target table must contain exactly the rows of its source table. Only
+    /// then may a schema change remove values from the target.
     pub(crate) fn is_exact_copy(&self) -> bool {
         self.sweeps && self.write_mode == WriteMode::Mirror
     }

@@ -1,4 +1,4 @@
-//! The stored record of which source table and columns a target table holds.
+//! Defines `Mapping`, which links a source table and its columns to a target table and its columns.
 
 use std::sync::Arc;
 
@@ -9,10 +9,11 @@ use crate::record::{Partition, Shape, ShapeColumn, TableName};
 use crate::sql::{Column, Marker, Table};
 use crate::types::{Engine, SqlType};
 
-/// A record of which target table and columns store the data of one source table. The sink keeps it
-/// in the target database, keyed by the source table's id.
+/// The link from one source table and its columns to the target table and columns that store their
+/// data.
 ///
-/// Function names call that target table the source table's "copy".
+/// The sink stores it in the target database under the source table's id. In function names, "copy"
+/// means the target table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Mapping {
@@ -38,21 +39,23 @@ pub(crate) struct Mapping {
     pub(crate) is_shared: bool,
     /// Whether each partition of this source table is written to a separate target table.
     pub(crate) is_split: bool,
-    /// Whether change records have named this partitioned table instead of one of its partitions.
-    /// If so, the table may have partitions that the sink does not know.
+    /// Whether any change record has carried this partitioned table's name instead of a partition's
+    /// name. If so, the table may have partitions that the sink has never seen.
     pub(crate) has_own_rows: bool,
     /// The partition details, if this source table is a partition whose rows are written to the
     /// target table of its partitioned table.
     pub(crate) member: Option<Member>,
-    /// All columns of the target table, in its order.
+    /// All columns of the target table, in table order.
     pub(crate) columns: Vec<MappedColumn>,
     /// The ids of the source table's key columns, sorted.
     pub(crate) key: Vec<String>,
     /// The ids of the columns whose values are missing or wrong in the target until the next
     /// snapshot. If entire rows are missing, the list contains the table's id.
     pub(crate) unfilled: Vec<String>,
-    /// The names of target columns that are safe to assign to a new source column. The sink is
-    /// adding these columns itself, or has already checked them for existing values.
+    /// The names of target columns that may be mapped to a new source column without first checking
+    /// them for existing values.
+    ///
+    /// The sink is either adding these columns itself or has already checked them.
     #[serde(skip)]
     pub(crate) cleared: Vec<String>,
 }
@@ -84,9 +87,10 @@ pub(super) struct SourceColumn {
     /// The target column type that is derived from the source column's type.
     pub(super) declared: String,
     pub(super) state: ColumnState,
-    /// The source column's original id, if the source connector has since given it a new one. That
-    /// happens when the connector cannot prove that it is the same column. The original id may
-    /// return later.
+    /// The source column's original id, if the source connector has since assigned a new id.
+    ///
+    /// The connector does so when it cannot prove that the column is still the same one. Later
+    /// records may use the original id again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) former_id: Option<String>,
 }
@@ -102,8 +106,10 @@ pub(super) enum ColumnState {
     Obsolete,
 }
 
-/// Returns the placeholder name, `NAME__old_HASH`, to which a table or column is renamed when
-/// another one needs its name. The result fits the name length limits of PostgreSQL and MySQL.
+/// Returns the placeholder name `NAME__old_HASH`. A table or column is renamed to it to free its
+/// name for another table or column.
+///
+/// The result fits the name length limits of PostgreSQL and MySQL.
 pub(crate) fn set_aside(name: &str, id: &str) -> String {
     let digest = base16ct::lower::encode_string(&Sha256::digest(id)[..4]);
     format!("{}__old_{digest}", &name[..name.floor_char_boundary(49)])
@@ -136,7 +142,8 @@ impl Mapping {
         self.marker.as_ref()?.is_same(&table.marker)
     }
 
-    /// Returns true if the sink created the table and all its columns.
+    /// Returns true if the sink created the target table, every column holds a source column, and
+    /// no foreign key or trigger involves the table.
     pub(crate) fn owns(&self, table: &Table) -> bool {
         let is_copied = |column: &Column| {
             self.columns.iter().any(|own| own.name == column.name && own.holds.is_some())
@@ -144,11 +151,11 @@ impl Mapping {
         self.is_created && !table.is_linked && table.columns.iter().all(is_copied)
     }
 
-    /// Makes this mapping take over the target table of `previous`, the mapping of another source
-    /// table.
+    /// Takes over the target table and columns of `previous`, which is the mapping of another
+    /// source table.
     ///
-    /// The inherited column ids get the prefix `~`, because ids are unique only within one source
-    /// table.
+    /// The inherited column ids get the prefix `~`, so that they cannot collide with this source
+    /// table's column ids.
     pub(crate) fn inherit(&mut self, previous: &Self) {
         let foreign = |id: &str| format!("~{}", id.trim_start_matches('~'));
         (self.marker, self.columns) = (previous.marker.clone(), previous.columns.clone());
@@ -163,14 +170,15 @@ impl Mapping {
         self.columns.iter().find(|column| column.id() == Some(id))
     }
 
-    /// Returns the target column of the source column `id`, if the change records contain it.
+    /// Returns the target column that stores the source column `id`. Returns `None` if change
+    /// records no longer contain that source column.
     pub(crate) fn delivered_column(&self, id: &str) -> Option<&MappedColumn> {
         let is_delivered = |source: &SourceColumn| source.state == ColumnState::Delivered;
         self.column(id).filter(|column| column.holds.as_ref().is_some_and(is_delivered))
     }
 
-    /// Returns the id and the actual target name of the source column called `name`. Only columns
-    /// that the change records currently contain are searched.
+    /// Looks up the source column called `name`, and returns its id and the name of its target
+    /// column. Only columns that change records currently contain are searched.
     pub(crate) fn column_named(&self, name: &str) -> Option<(&str, &str)> {
         self.columns.iter().find_map(|column| {
             let source =
@@ -188,7 +196,9 @@ impl Mapping {
         })
     }
 
-    /// Returns a clone of `shape` that uses the actual names of the target table and its columns.
+    /// Returns a clone of the column layout `shape` with the names that the table and its columns
+    /// currently have in the target.
+    ///
     /// If `skips_unknown` is true, columns that the target table lacks are not written.
     pub(crate) fn place(&self, shape: &Shape, skips_unknown: bool) -> Arc<Shape> {
         shape.modified(|placed| {
@@ -206,11 +216,11 @@ impl Mapping {
         })
     }
 
-    /// Finds each mapped column in the target `table`, even if it was renamed, and updates the
-    /// mapping.
+    /// Finds each mapped column in the target `table`, even if the column was renamed, and updates
+    /// the mapping.
     ///
-    /// Returns the ids of the columns of `shape` that were not found, or that may have been
-    /// confused with one another.
+    /// Returns the ids of the source columns in `shape` whose target column is missing or
+    /// ambiguous.
     pub(crate) fn locate(&mut self, engine: Engine, shape: &Shape, table: &Table) -> Vec<String> {
         let old = std::mem::take(&mut self.columns);
         let is_known = |name: &str| old.iter().any(|column| column.name == name);
@@ -265,16 +275,18 @@ impl Mapping {
     }
 }
 
-/// Returns the name that `shape` gives to a column, if the source has renamed it.
+/// Returns the name to which a target column must be renamed to match `shape`. Returns `None`
+/// unless the source has renamed the column or the column has a placeholder name.
 pub(super) fn new_name<'a>(column: &MappedColumn, shape: &'a Shape) -> Option<&'a str> {
     let source = column.holds.as_ref()?;
     let ShapeColumn { name, .. } = shape.column_by_id(&source.id)?;
     (*name != source.name || column.is_set_aside()).then_some(name)
 }
 
-/// Returns true if the source's rename of `column` has already been made in the target table.
-/// Renames that form a chain or a swap with it, such as `a` to `b` and `b` to `c`, must have been
-/// made too.
+/// Returns true if the target table already reflects the source's rename of `column`.
+///
+/// In a chain or swap of renames, such as `a` to `b` and `b` to `c`, the table must reflect all of
+/// the renames.
 fn is_renamed_already(
     engine: Engine,
     column: &MappedColumn,

@@ -1,13 +1,15 @@
-//! Decides how a target table follows its source table through schema changes, without I/O. Uses
-//! `record` and `sql`.
+//! Plans the schema changes that keep a target table's definition in line with its source table. It
+//! performs no I/O, and depends on the modules `record` and `sql`.
 //!
-//! `mapping` records which source table and columns a target table holds, by their ids. `plan`
-//! compares that with a new description and the target's catalog, and returns one step at a time.
-//! `step` has the statements of each step, and `scope` finds the rows of one partition.
+//! `mapping` links the ids of a source table and its columns to a target table. `plan` compares a
+//! mapping with the source table's new description and the target's catalog, and returns one step
+//! at a time. `step` builds the statements of each step. `scope` builds the SQL condition that
+//! selects one partition's rows.
 //!
-//! MySQL commits each DDL statement at once, so a crash can fall between a step and the mapping
-//! that records it. Every step is therefore visible in the catalog, or harmless to repeat. A rename
-//! always goes to a free name, and a swap goes through a name that is derived from an id.
+//! MySQL commits each DDL statement at once, so the sink can crash after a step but before it
+//! stores the updated mapping. Every step is therefore either detectable in the catalog or harmless
+//! to repeat. A rename always uses an unused name. To swap two names, the sink uses a temporary
+//! name that is derived from an id.
 
 mod mapping;
 mod plan;

@@ -11,8 +11,8 @@ use crate::settings::{Evolution, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
 use crate::types::{ColumnType, Engine, SqlType};
 
-/// Chooses the next DDL statement that makes a target table match its source table. Before use,
-/// `Mapping::locate` must have matched the mapping against `table`.
+/// A planner that chooses the next DDL statement to make a target table match its source table.
+/// Call `Mapping::locate` with `table` before using the planner.
 pub(crate) struct Planner<'a> {
     pub(crate) settings: &'a Settings,
     /// The collation clause for new text columns.
@@ -58,8 +58,10 @@ impl Planner<'_> {
             .or_else(|| self.add_key(mapping)))
     }
 
-    /// Returns the step that drops a target column whose drop the source connector confirmed late,
-    /// after the column had already disappeared from the change records.
+    /// Returns the step that drops a target column, if the source connector has now confirmed that
+    /// the source column was dropped.
+    ///
+    /// The confirmation can arrive some time after the column disappears from the change records.
     pub(crate) fn late_drop(&self, mapping: &mut Mapping) -> Option<Step> {
         let sources = mapping.columns.iter_mut().filter_map(|column| column.holds.as_mut());
         for source in sources.filter(|source| source.state == ColumnState::Withheld) {
@@ -257,12 +259,12 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns true if a target column must not be narrowed to the source column's type. `applied`
-    /// is the type stored in the mapping.
+    /// Returns true if a target column must keep its type although the source column's type is
+    /// narrower. `applied` is the type stored in the mapping.
     ///
-    /// Only the schema change record that actually narrowed the source column may narrow the target
-    /// column. Replaying an older table description must not, because no snapshot would restore the
-    /// lost values.
+    /// A target column may be narrowed only for the schema change record that narrowed the source
+    /// column. A replayed older table description must not narrow it, because no snapshot would
+    /// restore the lost values.
     fn stays_wider(&self, at: usize, column: &Column, applied: &str) -> bool {
         let engine = self.settings.engine();
         let kind_of = |declared: &str| ColumnType::parse(engine.into(), declared).kind;
@@ -326,11 +328,12 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns the next step when `schema.evolution` forbids renames and drops.
+    /// Returns the step that substitutes for a column rename or drop when `schema.evolution`
+    /// forbids those.
     ///
-    /// The values of a renamed column are copied to a column with the new name. A column whose name
-    /// the source has reused is set to NULL. If the needed step is not possible, an error stops the
-    /// task.
+    /// The values of a renamed column are copied to a column with the new name. If the source has
+    /// given an old column's name to a new column, the old values are set to NULL. If the
+    /// substitute is not possible, an error stops the task.
     fn copy_values(&self, mapping: &Mapping) -> Result<Option<Step>> {
         let is_obsolete = |column: &MappedColumn| {
             self.settings.is_exact_copy()

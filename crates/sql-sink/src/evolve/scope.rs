@@ -33,8 +33,8 @@ impl Scopes<'_> {
         Some(condition)
     }
 
-    /// Returns the SQL condition that selects leftover rows of older partitions that lie within the
-    /// bounds of the new partition `member`. Returns `None` if there can be no such rows.
+    /// Returns an SQL condition that selects the target rows which older partitions left within the
+    /// bounds of the new partition `member`. Returns `None` if no such rows can exist.
     pub(crate) fn superseded_by(&self, member: &Member) -> Option<String> {
         let rivals = self.rivals(member);
         let earlier: Vec<_> = rivals.iter().filter_map(|other| self.claim(other)).collect();

@@ -1,4 +1,5 @@
-//! The steps of a schema change: their statements, and their effect on the mapping.
+//! Defines the steps of a schema change on a target table, the SQL of each step, and its effect on
+//! the stored `Mapping`.
 
 use super::mapping::{ColumnState, Mapping};
 use super::plan::Planner;

@@ -1,4 +1,4 @@
-//! Runs the planner against a model of a target table.
+//! Tests the schema change planner against a simulated target table.
 
 use std::sync::Arc;
 
@@ -276,8 +276,8 @@ fn a_partition_leaves_the_rows_of_its_successor() {
 proptest! {
     #![proptest_config(highwater_testkit::config(300))]
 
-    /// Checks random sequences of table versions. Each version distributes the names `a` to `d`
-    /// arbitrarily among existing and new columns.
+    /// Checks that the target table follows random column changes, even if the sink crashes after
+    /// any step. Each change randomly assigns the names `a` to `d` to existing and new columns.
     #[test]
     fn any_change_survives_a_crash_after_any_step(
         engine in prop::sample::select(&ENGINES[..]),

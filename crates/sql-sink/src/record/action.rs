@@ -10,11 +10,11 @@ use super::{Action, Cell, Event, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 
-/// Marks as missing the column values that the `hw.states` header lists as unchanged or
-/// unavailable. The record holds only a placeholder or filler for such a value.
+/// Replaces placeholder values in the event's rows with `Cell::Missing`. The record's `hw.states`
+/// header lists the affected columns as unchanged or unavailable.
 ///
-/// The header does not say whether the old or the new row lacks a value. It lists the column twice
-/// if both rows lack the value.
+/// The header does not say whether the old or the new row lacks the value. It lists the column
+/// twice if both rows lack the value.
 pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, placeholder: &str) {
     let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
     let is_placeholder = |cell: &Cell| cell.text().is_some_and(|it| it == placeholder || it == hex);

@@ -25,7 +25,7 @@ pub(crate) struct ForeignKey {
     pub(crate) source: Cascade,
     /// The id under which the sink stores the child table's `Mapping`.
     pub(crate) mapping_id: String,
-    /// A shape that identifies the foreign key's child table by name. It has no columns.
+    /// The name of the foreign key's child table, in the form of a `Shape` without columns.
     pub(crate) child: Arc<Shape>,
 }
 
@@ -63,7 +63,8 @@ pub(crate) struct ParentChange {
     pub(crate) old: Row,
     /// The row after an update. `None` for a delete.
     pub(crate) new: Option<Row>,
-    /// Whether the records of the child tables are in the same topic, in the source's order.
+    /// Whether the change comes from a trail: a single topic that also has the child tables'
+    /// records, in the source's order.
     pub(crate) is_trail: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Reads Connect values: Debezium's envelopes, flat records and tombstones.
+//! Decodes Kafka Connect records into change events. Supports Debezium's envelopes, plain rows and
+//! tombstones.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -18,7 +19,7 @@ use crate::types::{ColumnType, SqlType};
 /// can have any number of shapes.
 const MAX_SHAPES: usize = 2_000;
 
-/// Parts of the schema names that identify Debezium records without row data, such as heartbeats
+/// The suffixes of the schema names of Debezium records that have no row data, such as heartbeats
 /// and schema changes.
 const SIDE_RECORDS: [&str; 5] = [
     "SchemaChangeValue",
@@ -46,8 +47,8 @@ fn members(value: &Value) -> Option<Vec<Member<'_>>> {
     }
 }
 
-/// Removes Debezium's logical type from a field. Confluent's sink does not know these types, so its
-/// tables hold, for example, a date as its number of days.
+/// Removes Debezium's logical type from a field's schema, to emulate Confluent's sink, which
+/// ignores these types. A date, for example, is then stored as a number of days.
 fn make_plain((_, schema, _): &mut Member<'_>) {
     static PLAIN: LazyLock<[Schema; 4]> =
         LazyLock::new(|| [Type::Int32, Type::Int64, Type::String, Type::Bytes].map(Schema::new));
@@ -167,8 +168,10 @@ impl ConnectReader {
         Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
     }
 
-    /// Remembers the source table of a topic's latest record, when another reader decoded that
-    /// record. A tombstone that follows names no table, and is applied to this one.
+    /// Remembers the source table of a topic's latest record. Called for records that this reader
+    /// did not decode itself.
+    ///
+    /// A tombstone names no table, so it is applied to the remembered table.
     pub(super) fn remember(&mut self, topic: &Arc<str>, source: impl FnOnce() -> SourceNames) {
         if !self.sources.contains_key(topic) {
             self.sources.insert(Arc::clone(topic), source());
@@ -238,7 +241,8 @@ impl ConnectReader {
     }
 }
 
-/// Returns the fields that `primary.key.mode` and `primary.key.fields` select.
+/// Returns the record's fields that form the target table's key, according to `primary.key.mode`
+/// and `primary.key.fields`.
 fn key_members<'a>(
     settings: &'a Settings,
     record: &'a SinkRecord,

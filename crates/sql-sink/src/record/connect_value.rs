@@ -74,8 +74,8 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
     })
 }
 
-/// Returns a bit string's fixed length, or `None` if it varies. Debezium reports the maximum length
-/// for varying bit strings.
+/// Returns the length of a fixed-length bit string type, or `None` for a variable-length one.
+/// Debezium marks a variable-length type by reporting the maximum possible length.
 fn bit_length(schema: &Schema) -> Option<u32> {
     parameter(schema, "length").filter(|length| (1..=65_535).contains(length))
 }
@@ -151,7 +151,7 @@ pub(super) fn text(schema: Option<&Schema>, value: &Value) -> Option<String> {
     })
 }
 
-/// Returns a value as JSON without a schema.
+/// Serializes a Kafka Connect value as JSON, without embedding its schema.
 pub(super) fn json(schema: Option<&Schema>, value: &Value) -> Option<bytes::Bytes> {
     let options = JsonOptions {
         schemas_enable: false,

@@ -1,5 +1,5 @@
-//! Decodes a record with the reader for its format, and converts the result to a change under
-//! `write.mode`.
+//! Decodes a record in any supported format, and converts it to the row change that `write.mode`
+//! calls for.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -147,8 +147,8 @@ impl Decoder {
     }
 }
 
-/// Serializes a record's value back to Highwater's own envelope after converters and transforms
-/// have read it. Returns `None` if the value is in another format.
+/// Serializes a Kafka Connect value back to JSON if it is a Highwater change envelope that has
+/// passed through converters and transforms. Returns `None` for any other value.
 fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
     let value = &record.value.value;
     let has_rows = matches!(envelope_op(value)?, "c" | "r" | "u" | "d");

@@ -65,11 +65,11 @@ impl Described<'_> {
         Some(Arc::new(Cascades { table_id, keys: cascades.iter().filter_map(key).collect() }))
     }
 
-    /// Fails if a rename would make the sink write a column that `field.include.list` or
-    /// `field.exclude.list` excluded under its old name.
+    /// Fails if `field.include.list` or `field.exclude.list` excluded a column under an earlier
+    /// name, but selects it under its current name.
     ///
-    /// The old names are looked up in `all`, the source's table descriptions. Per-table topics need
-    /// this check, because they have no `ddl` records that announce a rename.
+    /// The earlier names are looked up in `all`, the source's table descriptions. Per-table topics
+    /// need this check, because they have no `ddl` records that announce a rename.
     pub(super) fn check_earlier_names<'d>(
         &self,
         description: &TableDescription,
@@ -98,7 +98,8 @@ impl Described<'_> {
         Ok(())
     }
 
-    /// Returns the table's shape after the schema change in a `ddl` record.
+    /// Returns the name, columns and key that the target table needs after the schema change in a
+    /// `ddl` record.
     pub(super) fn changed_shape(&self, change: &SchemaChange) -> Result<Arc<Shape>> {
         self.check_field_lists(change)?;
         let mut fields = self.of_table(&change.table).fields(&change.description())?;
@@ -180,8 +181,9 @@ impl Described<'_> {
     /// Returns the column layout for writing a partition's rows to the target table of its
     /// outermost partitioned table.
     ///
-    /// Returns `None` if the table is not a partition, if its description has no ids, or if the
-    /// topic is not a trail.
+    /// Returns `None` if the table is not a partition, or if its description has no ids. Also
+    /// returns `None` unless the record comes from a trail (the single ordered topic of all the
+    /// source's changes).
     fn root(&self, description: &TableDescription, fields: &Fields) -> Result<Option<Arc<Shape>>> {
         let parents = &description.identity.parents;
         let (Some(identity), Some(root)) = (&fields.identity, parents.last()) else {
@@ -239,7 +241,8 @@ impl Described<'_> {
     }
 }
 
-/// Returns the error for a renamed column that a field list selects under only one of its names.
+/// Returns the error for a column rename in which `field.include.list` or `field.exclude.list`
+/// selects only one of the old and new names.
 fn one_name_listed(table: &str, from: &str, to: &str) -> ConnectorError {
     let what = match from == to {
         true => format!(

@@ -1,5 +1,5 @@
-//! The stable ids of a source table and its columns, which survive renames (rule R9), and the
-//! bounds of partitions.
+//! Defines the ids that identify a source table and its columns across renames, and describes the
+//! bounds of source partitions.
 
 use std::sync::Arc;
 
@@ -38,8 +38,11 @@ pub(crate) struct Identity {
     /// The ids of the columns that the source connector is configured to exclude. A table
     /// description can still list them.
     pub(crate) excluded: Vec<String>,
-    /// The ids of the columns whose values must be erased from the target, because the table's new
-    /// name matches an exclusion or masking rule. Set only for a `ddl` record.
+    /// The ids of previously delivered columns whose values must now be erased from the target. Set
+    /// only for a `ddl` record.
+    ///
+    /// The source's exclusion and masking rules match by table name, so renaming a table can make a
+    /// rule apply to its columns.
     pub(crate) exposed: Vec<String>,
     pub(crate) is_dropped: bool,
     /// The id of the source table that previously had this table's name. Set only if a `ddl` record
@@ -50,11 +53,11 @@ pub(crate) struct Identity {
     /// If the sink has not seen the table's ids yet, it uses these names to find the existing
     /// target table and columns.
     pub(crate) before: Option<Arc<Shape>>,
-    /// The partitioned tables from which a `ddl` record detached or dropped this partition. The
-    /// list may be empty.
+    /// The partitioned tables that this partition belonged to before a `ddl` record detached or
+    /// dropped it. The list may be empty.
     ///
-    /// `None` for other records, and for a partition whose row changes carry its own name instead
-    /// of its partitioned table's.
+    /// `None` for all other records. Also `None` if the partition's row changes are published under
+    /// the partition's own name.
     pub(crate) former_parents: Option<Vec<Parent>>,
     /// Whether this is a `ddl` record that renames the partitioned table to which this partition
     /// belongs.
@@ -153,8 +156,8 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// Returns true if this partition and `other` have the same bounds in the same partitioned
-    /// tables, and their rows are identified by the same method.
+    /// Returns true if this partition and `other` have identical bounds in the same partitioned
+    /// tables, and also have the same `Membership`.
     pub(crate) fn has_place_of(&self, other: &Self) -> bool {
         let is_same =
             |(own, other): (&Level, &Level)| own.parent == other.parent && own.bound == other.bound;
@@ -170,10 +173,11 @@ impl Partition {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Membership {
     Bounds,
-    /// The sink recognizes the partition's rows by their partition key values, which it lists in a
-    /// bookkeeping table (see `ValueList`).
+    /// The sink stores the partition key values of the partition's rows in a bookkeeping table, and
+    /// finds the rows by those values (see `ValueList`).
     Listed,
-    /// Each row has the partition's id in [`SOURCE_PARTITION`].
+    /// Each target row stores the id of its source partition in the extra column
+    /// [`SOURCE_PARTITION`].
     Column,
 }
 

@@ -1,7 +1,8 @@
-//! Turns records into changes of rows. Uses `settings` and `types`.
+//! Decodes topic records into row changes. Depends on the modules `settings` and `types`.
 //!
-//! `trail` reads Highwater's own format with the help of the schema topic, and `connect` reads
-//! Connect values. Both produce an [`Event`], which `action` interprets under the write mode.
+//! `trail` decodes Highwater's own format, using the table descriptions in the schema topic.
+//! `connect` decodes Kafka Connect values. Both produce an [`Event`], which `action` converts to an
+//! action on the target table according to `write.mode`.
 
 mod action;
 mod cascade;
@@ -54,7 +55,8 @@ pub(crate) type Row = Vec<Cell>;
 pub(crate) enum Action {
     Insert(Row),
     Upsert(Row),
-    /// Updates the row that `before` identifies or, without `before`, the row with the same key.
+    /// Updates the target row that matches the old row `before`. If `before` is `None`, updates the
+    /// row that has the new row's key.
     Update {
         before: Option<Row>,
         after: Row,
@@ -95,7 +97,8 @@ impl Action {
     }
 }
 
-/// An action and the table that it applies to.
+/// A decoded change: an action, such as an insert or a truncate, and the target table to which it
+/// applies.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) shape: Arc<Shape>,

@@ -90,15 +90,17 @@ fn name_parts(qualified: &str) -> Vec<String> {
 #[derive(Clone, Debug)]
 pub(crate) struct NameFormat {
     parts: Vec<Vec<Piece>>,
-    /// Whether an empty format keeps the source's schema in a PostgreSQL target. Otherwise every
-    /// table is in the connection's default schema.
+    /// Whether a PostgreSQL target table is placed in a schema named after the source's schema when
+    /// `collection.name.format` is empty.
+    ///
+    /// If false, such tables are placed in the connection's default schema.
     pub(crate) keeps_schema: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Piece {
     Letter(char),
-    /// An index into [`PLACEHOLDERS`].
+    /// A placeholder such as `${topic}`, given as its index in [`PLACEHOLDERS`].
     Placeholder(usize),
 }
 
@@ -129,8 +131,10 @@ impl NameFormat {
         }
     }
 
-    /// Returns the name of a record's target table. If the record has no value for a placeholder in
-    /// the format, returns that placeholder as the error.
+    /// Returns the name of a record's target table.
+    ///
+    /// If `collection.name.format` has a placeholder for which the record has no value, the error
+    /// is that placeholder, such as `${source.table}`.
     pub(super) fn apply(
         &self,
         engine: Engine,

@@ -4,15 +4,18 @@
 use super::TableName;
 use crate::types::{Engine, Origin};
 
-/// The table and log position that a record came from, read from the envelope's `source`. Only for
-/// sources whose engine can also be a target (PostgreSQL and MySQL).
+/// The source table and log position of a record, read from the `source` field of its envelope.
+///
+/// Only records from PostgreSQL and MySQL have one, because only those databases can also be the
+/// sink's target.
 #[derive(Clone, Debug)]
 pub(crate) struct Provenance {
     pub(crate) engine: Engine,
     pub(crate) database: String,
     /// The source table. In MySQL, its schema is the database.
     pub(crate) table: TableName,
-    /// PostgreSQL's LSN, or the position in MySQL's `file`.
+    /// The record's position in the source's log: the LSN in PostgreSQL, or the offset within the
+    /// binlog file in MySQL.
     pub(crate) position: u64,
     pub(crate) file: String,
     /// MySQL's server ID. It is 0 for snapshot rows.
@@ -21,8 +24,8 @@ pub(crate) struct Provenance {
 }
 
 impl Provenance {
-    /// Parses an envelope's `source`, whose members `field` looks up by name. Returns `None` unless
-    /// the source is PostgreSQL or MySQL.
+    /// Reads the `source` field of a change envelope. The callback `field` returns one member of
+    /// `source` by name. Returns `None` unless the source is PostgreSQL or MySQL.
     pub(super) fn read(field: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let (engine, schema, position) = match Origin::of_connector(&field("connector")?)? {
             Origin::Postgres => (Engine::Postgres, "schema", "lsn"),

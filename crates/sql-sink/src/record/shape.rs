@@ -50,22 +50,22 @@ pub(crate) struct Shape {
     /// The source connector's `topic.prefix` and the source table's full name, if the records have
     /// them.
     pub(crate) source: Option<(String, String)>,
-    /// The source table and log position of the first record that had this shape.
+    /// The source table and log position of the first record that had this column layout.
     pub(crate) provenance: Option<Provenance>,
     /// The target table's columns: first those from the record, then any that `write.mode` adds,
     /// such as `__deleted`.
     pub(crate) columns: Vec<ShapeColumn>,
     /// The indexes of the target's key columns.
     pub(crate) key: Vec<usize>,
-    /// Whether the shape has all of the source table's columns, so that the target table may be
-    /// created from it. A tombstone has only the key.
+    /// Whether this layout has all of the source table's columns, so that the target table may be
+    /// created from it. False for a tombstone, which has only the key columns.
     pub(crate) is_complete: bool,
     /// Whether the column types come from a description of the source table. If not, a text field
     /// may hold a value of any type.
     pub(crate) is_described: bool,
     pub(crate) identity: Option<Identity>,
-    /// The foreign keys whose actions a change to this table can trigger without the source logging
-    /// the result.
+    /// The foreign keys whose actions, such as `ON DELETE CASCADE`, a change to this table can
+    /// trigger. The source does not log the effects of these actions.
     pub(super) cascades: Option<Arc<super::Cascades>>,
     pub(super) source_names: SourceNames,
     /// The indexes of the columns that form the record's key. With `write.mode=history`, the target
@@ -191,9 +191,8 @@ impl Shape {
         self.columns.push(ShapeColumn { id: Some(name.clone()), name, column_type });
     }
 
-    /// Returns a shape whose key matches one of the target table's unique `keys`, if removing the
-    /// [`SOURCE_PARTITION`] column from the key achieves that. Otherwise returns this shape
-    /// unchanged.
+    /// Returns a clone whose key omits the [`SOURCE_PARTITION`] column, if the shortened key equals
+    /// one of the target table's unique `keys`. Otherwise returns `self` unchanged.
     pub(crate) fn keyed_for(self: &Arc<Self>, keys: &[Vec<String>]) -> Arc<Self> {
         let has_column = self.partition().is_some_and(|own| own.membership == Membership::Column);
         let plain = self.key.split_last().map_or(&[][..], |(_, plain)| plain);
@@ -218,8 +217,8 @@ impl Shape {
         ids
     }
 
-    /// Returns true if a schema change to the table of either shape can affect how the records of
-    /// the other shape are written.
+    /// Returns true if the tables of `self` and `other` are related, so that a schema change to one
+    /// can affect how the other's records are written.
     pub(crate) fn is_related(&self, other: &Self) -> bool {
         let (own, others) = (self.relatives(), other.relatives());
         let id = |shape: &Self| shape.identity.as_ref().map(|identity| identity.table_id.clone());
@@ -231,8 +230,8 @@ impl Shape {
             || own.iter().any(|a| others.iter().any(|b| is_same(a, b)))
     }
 
-    /// Returns the shapes that a schema change can involve: this shape, its version before the
-    /// change, and the partitioned tables of both.
+    /// Returns the column layouts that a schema change can involve: `self`, the layout before the
+    /// change, and the layout of each one's partitioned table.
     fn relatives(&self) -> Vec<&Self> {
         let near =
             self.identity.iter().flat_map(|identity| identity.before.iter().chain(&identity.root));
@@ -266,7 +265,8 @@ impl Shape {
     }
 }
 
-/// Returns the target table for the records of a table in a PostgreSQL or MySQL `database`.
+/// Returns the name of the target table to which the sink writes a source table of the PostgreSQL
+/// or MySQL `database`.
 pub(crate) fn target_table(
     settings: &Settings,
     topic: &str,
@@ -317,7 +317,7 @@ impl Shape {
         Self::new(settings, "t", fields).unwrap()
     }
 
-    /// Returns a table with the integer columns `id`, which is the key, and `n`.
+    /// Builds a test layout with two integer columns: the key `id`, and `n`.
     pub(crate) fn for_test(table: &str) -> Arc<Self> {
         let values = [("connection.url".to_owned(), "postgres://u@h/d".to_owned())].into();
         let config = crate::keys::highwater().parse(&values, &[]).unwrap();

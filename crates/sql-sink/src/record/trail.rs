@@ -1,4 +1,5 @@
-//! Reads Highwater's own record format, in which values are the source's text (rule R1).
+//! Decodes Highwater's own record format, in which each column value is the text that the source
+//! database prints.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ pub(super) fn has_source_text(value: &[u8]) -> bool {
     value.starts_with(br#"{"before":"#) && memmem::find(tail, br#""ts_ns":"#).is_none()
 }
 
-/// Returns true for an envelope without row images. Such an envelope is JSON regardless of the
-/// source's converter.
+/// Returns true if `value` is a change envelope for an event without rows, such as a schema change.
+/// These envelopes are always JSON, whichever converter the source connector uses.
 pub(super) fn is_table_event(value: &[u8]) -> bool {
     value.starts_with(b"{")
         && memmem::find(value, br#"{"before":null,"after":null,"source":"#).is_some()
@@ -156,8 +157,8 @@ impl TrailReader {
     }
 }
 
-/// Collects the record metadata that is needed to build a `Shape`, such as the source table's
-/// names, the log position and the generation.
+/// Collects the record metadata that is needed to build a `Shape`, such as the source table's names
+/// and the log position.
 fn described<'a>(
     settings: &'a Settings,
     key: &'a ShapeKey,

@@ -22,8 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time until statements that the target has rejected are retried.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_hours(6);
 
-/// After a read of the source's catalog, the next read waits this many times as long as that read
-/// took.
+/// The pause between two reads of the source's catalog, as a multiple of the time that the last
+/// read took.
 const PAUSE_FACTOR: u32 = 30;
 
 /// The number of consecutive catalog checks that must fail with a connection error before the
@@ -38,11 +38,12 @@ pub(crate) enum Occasion {
     Periodic,
     /// The next batch of records contains a schema change.
     Migration,
-    /// The target has rejected a statement.
+    /// The target has rejected one of the sink's statements, possibly because a table definition is
+    /// outdated.
     Failure,
 }
 
-/// The state of a sink's checks of the source's catalog.
+/// A poller that reads the source's catalog and applies changed definitions to the target.
 pub(crate) struct Follower {
     due: Instant,
     /// The source's catalog as it was when its definitions were last applied to all target tables.
@@ -51,11 +52,12 @@ pub(crate) struct Follower {
     /// catalog has not changed.
     retry_at: Option<Instant>,
     retry_interval: Duration,
-    /// Whether the source has refused the login. Further attempts could lock the account.
+    /// Whether the source database has rejected the sink's login. If so, the sink stops polling,
+    /// because further attempts could lock the account.
     is_refused: bool,
     /// The number of checks that have failed since the last successful one.
     failures: u32,
-    /// The text for the connector's status while checks fail.
+    /// The warning that the connector's status shows while checks of the source's catalog fail.
     warning: Option<String>,
 }
 
@@ -74,7 +76,8 @@ impl Default for Follower {
 }
 
 impl Follower {
-    /// Makes the next check compare the target's tables, even if the source has not changed.
+    /// Forces the next check to compare the target's table definitions with the source's, even if
+    /// the source's catalog has not changed.
     pub(crate) fn invalidate(&mut self) {
         self.applied = None;
     }

@@ -24,8 +24,11 @@ use crate::types::Engine;
 /// Substrings that identify an error message about a NULL value in a NOT NULL column.
 const NULL_ERRORS: [&str; 4] = ["SQLSTATE 23502", "it is NULL", "error 1048", "error 1364"];
 
-/// Finds the constraints and other objects that block a write or a schema change on one target
-/// table that Highwater created. It reads the catalog through the sink's own session.
+/// A finder of the objects, such as constraints, that block a write or a schema change on one
+/// target table.
+///
+/// It is used only for tables that Highwater created, and reads the catalog through the sink's own
+/// session.
 pub(crate) struct Obstacles<'a> {
     store: Store<'a>,
     level: Level,
@@ -65,7 +68,7 @@ impl<'a> Obstacles<'a> {
         self.table.objects.iter().filter(|object| self.created.objects.contains_key(&object.key()))
     }
 
-    /// Returns true if Highwater has made this a generated column.
+    /// Returns true if the target column `name` is a generated column that Highwater defined.
     pub(crate) fn is_generated(&self, name: &str) -> bool {
         self.created.generated.contains_key(name)
             && self.table.column(name).is_some_and(|column| !column.generated.is_empty())
@@ -85,8 +88,8 @@ impl<'a> Obstacles<'a> {
         statements(column.map(|column| self.editor().stop_generating(column)))
     }
 
-    /// Returns the DDL statements that remove the reason for which the target rejected a row with
-    /// `error`.
+    /// Returns the DDL statements that drop or relax the definition, such as a constraint, which
+    /// made the target reject a row with `error`.
     ///
     /// `cells` has the row's values by column name. A transaction must be open.
     pub(crate) async fn of_row(
@@ -234,7 +237,8 @@ impl<'a> Obstacles<'a> {
         Ok([views, self.foreign_keys().await?].concat())
     }
 
-    /// Returns the statements that drop Highwater's foreign keys that refer to the table.
+    /// Returns statements that drop the foreign keys which refer to this table, if Highwater
+    /// created them.
     async fn foreign_keys(&mut self) -> Result<Vec<String>> {
         if self.level != Level::Full {
             return Ok(Vec::new());

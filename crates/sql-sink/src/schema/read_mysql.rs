@@ -12,7 +12,8 @@ use crate::record::TableName;
 use crate::sql::Dialect as _;
 use crate::types::Engine;
 
-/// Returns the row of a `SHOW CREATE` statement. It is empty if the object is missing or hidden.
+/// Runs `SHOW CREATE` for `object` and returns the result row. The row is empty if the object does
+/// not exist or the user may not see it.
 async fn show(reader: &mut Reader<'_>, object: &str) -> Result<Vec<String>> {
     match reader.rows(&format!("SHOW CREATE {object}")).await {
         Err(error) if error.retry == Retry::Never => Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! Reads definitions from the catalog of either engine.
+//! Reads the definitions of tables and related objects from a PostgreSQL or MySQL catalog.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::record::TableName;
 use crate::target::Target;
 use crate::types::Engine;
 
-/// A session from which definitions are read.
+/// The database session through which a catalog is queried for table definitions.
 pub(super) enum Reader<'a> {
     /// A read-only session, separate from the sink's. In PostgreSQL, the definitions that it
     /// returns have schema-qualified names.
@@ -47,7 +47,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns the database's engine and default schema, in a catalog without tables.
+    /// Returns a `Catalog` that has the database's engine and default schema, but no tables yet.
     pub(super) async fn empty_catalog(&mut self) -> Result<Catalog> {
         let engine = self.engine();
         let sql = match engine {

@@ -18,7 +18,8 @@ use crate::types::Engine;
 /// values that do not fit their column.
 const SQL_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
-/// The number of attempts at a statement that meets a deadlock or a lock timeout.
+/// The maximum number of attempts to run a DDL statement that fails with a deadlock or a lock
+/// timeout.
 const ATTEMPTS: u32 = 3;
 
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -86,7 +87,8 @@ impl<'a> Runner<'a> {
         Store { target: self.target, connector: &self.settings.connector }
     }
 
-    /// Returns the name of the lock that lets one session at a time change the pipeline's schema.
+    /// Returns the name of the database lock that prevents two sessions from changing this
+    /// connector's target tables at the same time.
     fn lock_name(&self) -> String {
         let name = literal(&format!("highwater schema {}", self.settings.connector));
         match self.settings.engine() {
@@ -120,8 +122,8 @@ impl<'a> Runner<'a> {
         self.target.query(&format!("SELECT {function}({})", self.lock_name())).await.map(drop)
     }
 
-    /// Runs a statement. Returns the error with which the target rejected it, if any, and fails
-    /// only if the connection is lost.
+    /// Runs a DDL statement. If the target rejects it, returns the target's error inside `Ok`.
+    /// Returns `Err` only if the connection is lost.
     pub(super) async fn attempt(
         &mut self,
         sql: &str,

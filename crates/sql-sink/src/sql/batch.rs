@@ -1,9 +1,12 @@
 //! Groups row changes into steps. A step is one kind of statement applied to several rows.
 //!
-//! A change joins an earlier step only if no change in between can depend on it. Changes to tables
-//! with foreign keys or triggers are never reordered. A change to any other table may be moved
-//! ahead of changes to other tables. If the table's rows are independent, it may also be moved
-//! ahead of changes to other keys. A step never has the same key twice.
+//! A change may join an earlier step, which moves it ahead of other changes. This is allowed only
+//! if those changes cannot depend on it.
+//!
+//! Changes to tables with foreign keys or triggers are never reordered. A change to any other table
+//! may move ahead of changes to other tables. If the table's rows are independent of each other,
+//! the change may also move ahead of changes to other rows of that table. A step never has the same
+//! key twice.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -26,7 +29,8 @@ pub(crate) enum Verb {
         inserts: bool,
     },
     Delete,
-    /// Updates one row that equals the old row, in a table without a key.
+    /// Updates one target row whose values equal the change's old row. Used for a table without a
+    /// key.
     UpdateOne,
     DeleteOne,
 }
@@ -63,17 +67,19 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the quoted names of the columns for which the old row image has no value, so that
-    /// they cannot help to find the target row.
+    /// Returns the quoted names of the columns whose values are missing from the old row image.
+    /// These columns cannot be used to find the target row.
     ///
-    /// If several target rows match and differ in these columns, no row is changed.
+    /// If several target rows match the old row but differ in these columns, the change is
+    /// ambiguous and no row is changed.
     pub(super) fn unmatched(&self) -> Vec<&str> {
         let matched = self.matched();
         let lacking = (0..self.binding.shape.columns.len()).filter(|at| !matched.contains(at));
         lacking.map(|at| self.binding.quoted(at)).filter(|name| !name.is_empty()).collect()
     }
 
-    /// Returns the columns that an insert sets. The target computes a generated key column itself.
+    /// Returns the indexes of the columns that an `INSERT` lists. A generated key column is
+    /// omitted, because the target computes it.
     pub(super) fn inserted(&self) -> Vec<usize> {
         let is_stored = |at: &usize| self.binding.column(*at).is_none_or(|it| !it.is_generated);
         self.columns.iter().copied().filter(is_stored).collect()

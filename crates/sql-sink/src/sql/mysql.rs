@@ -57,8 +57,8 @@ pub(super) fn assignments(step: &Step<'_>, row: &Row) -> String {
     })
 }
 
-/// Builds multi-row statements: `head`, one `item` per new row joined by `separator`, then `tail`.
-/// Starts another statement at the size limit.
+/// Builds multi-row statements of the form `head item separator item ... tail`, with one `item` for
+/// each new row. Starts another statement when [`STATEMENT_BYTES`] is reached.
 fn listing<'a>(
     step: &Step<'_>,
     [head, separator, tail]: [&str; 3],

@@ -105,8 +105,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     statements
 }
 
-/// Returns the statement that records which partition key values belong to the source partition of
-/// these rows. See `ValueList`.
+/// Returns the statement that stores the partition key values of these rows in a bookkeeping table.
+/// The sink later uses the values to find a source partition's rows (see `ValueList`).
 fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
     let list = step.binding.list.as_ref()?;
     let columns = list.indexes(step)?;
@@ -170,8 +170,8 @@ fn renumbering<'a>(step: &Step<'a>, moves: bool) -> Option<Statement<'a>> {
     Some(source.statement(replacement(step, &found), Count::Displaced))
 }
 
-/// Returns a statement that updates rows by deleting and reinserting them. `UPDATE` cannot set a
-/// column that is `GENERATED ALWAYS AS IDENTITY`.
+/// Returns a statement that updates rows by deleting and reinserting them. This is needed because
+/// `UPDATE` cannot set a `GENERATED ALWAYS AS IDENTITY` column.
 ///
 /// `found` is the SQL that joins the parameter table `s` with the rows to replace.
 fn replacement(step: &Step<'_>, found: &str) -> String {

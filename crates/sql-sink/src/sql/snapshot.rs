@@ -1,8 +1,12 @@
-//! Finds the target rows that a complete snapshot did not contain, so that they can be deleted.
+//! Finds the target rows that a complete snapshot did not contain. The source no longer has these
+//! rows, so they can be deleted.
 //!
-//! When a snapshot begins, the hash of each row's key is stored in a table. Every write removes its
-//! hash, and the end of the snapshot deletes the rows whose hashes remain. The target computes each
-//! hash from its own row, so a difference in formatting can only keep a row, never delete one.
+//! When a snapshot begins, the sink stores a hash of each target row's key in a bookkeeping table.
+//! Writing a row removes its hash. When the snapshot ends, the rows whose hashes remain are
+//! deleted.
+//!
+//! The target computes every hash from its own stored row. If the source formats a key differently,
+//! a row may therefore be kept by mistake, but is never deleted by mistake.
 
 use sha2::{Digest as _, Sha256};
 
@@ -119,8 +123,9 @@ impl SnapshotKeys {
     }
 }
 
-/// Returns the statements that remove all rows of the tables, or the rows that a table's condition
-/// selects. Implements [`Dialect::clear`](super::Dialect::clear).
+/// Returns the statements that remove all rows from the given tables. If a table comes with an SQL
+/// condition, only the matching rows are removed. Implements
+/// [`Dialect::clear`](super::Dialect::clear).
 pub(super) fn clear(
     engine: Engine,
     tables: &[&str],

@@ -93,7 +93,8 @@ impl Target {
         )
     }
 
-    /// Inserts a row unless its key exists.
+    /// Inserts a row for this connector into a bookkeeping table, unless a row with the same key
+    /// exists.
     pub(super) async fn insert_once(
         &mut self,
         table: &str,
@@ -111,7 +112,8 @@ impl Target {
         .await
     }
 
-    /// Takes over a partition from its previous task, and returns the partition's checkpoint.
+    /// Makes this task the owner of a topic partition's checkpoint, and returns the checkpoint. The
+    /// previous owner can no longer commit.
     pub(crate) async fn claim(&mut self, partition: &TopicPartition) -> Result<Checkpoint> {
         let (row, owner) = (self.row_of(partition), literal(&self.owner));
         // A stalled task would otherwise keep its locks.
@@ -201,8 +203,10 @@ impl Target {
         if is_stored { Ok(()) } else { Err(fenced(partition)) }
     }
 
-    /// Applies an operator's offset change to the checkpoints. Moving back clears the
-    /// duplicate-suppression state (`lane_marks`), so that the records are applied again.
+    /// Updates the checkpoints to the offsets that an operator has set.
+    ///
+    /// Moving an offset back also clears the state that detects duplicates (`lane_marks`), so that
+    /// the records are applied again.
     pub(crate) async fn move_checkpoints(
         &mut self,
         wanted: &BTreeMap<TopicPartition, Option<i64>>,
@@ -247,17 +251,21 @@ impl Target {
         self.commit(&moved.iter().collect::<Vec<_>>()).await
     }
 
-    /// Invalidates all running snapshots. When an invalidated snapshot ends, it deletes no rows and
-    /// does not clear the warning that its table differs from the source.
+    /// Marks all running snapshots as incomplete.
+    ///
+    /// When a complete snapshot ends, the sink deletes the target rows that the snapshot lacked,
+    /// and clears any warning that the table differs from its source. An incomplete snapshot does
+    /// neither.
     pub(crate) async fn void_snapshots(&mut self) -> Result<()> {
         self.execute(SnapshotKeys::discard_all(&self.connector)).await?;
         self.note_skipped_records().await
     }
 
-    /// Records which source table is written to a target table.
+    /// Reserves a target table for the rows of one source table.
     ///
-    /// A second source table is rejected, because a truncate or a snapshot of one would delete the
-    /// other's rows. Another connector may write the same source table to the target table.
+    /// Fails if the table is reserved for a different source table, because a truncate or a
+    /// snapshot of one would delete the other's rows. Several connectors may write the same source
+    /// table to the target table.
     pub(crate) async fn reserve(
         &mut self,
         table: &TableName,

@@ -1,7 +1,9 @@
-//! Removes rows that the source did not delete, without changing any other table (rule R11).
+//! Removes target rows for which the source ran no `DELETE`, and ensures that the removal changes
+//! no other table.
 //!
-//! The catalog does not show which tables a trigger writes. So the session's counters of changed
-//! rows are compared before and after the statements. The caller's transaction must be open.
+//! The catalog does not show which tables a trigger writes. The sink therefore compares the
+//! session's counters of changed rows before and after the removal. The caller's transaction must
+//! be open.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,8 @@ struct Link {
     description: String,
     /// The SQL statement that removes this foreign key, trigger, rule or partition.
     removal: String,
-    /// The table that a delete changes through this link. Empty for a trigger or a rule.
+    /// The other table that is changed when a delete propagates through this foreign key or
+    /// partition. Empty for a trigger or a rule.
     reaches: String,
     /// Whether changes made through this foreign key or trigger can be missing from PostgreSQL's
     /// statistics of changed rows. A trigger that runs at commit is an example.
@@ -45,7 +48,7 @@ impl Link {
     }
 }
 
-/// The result of one clean-up attempt in PostgreSQL.
+/// The result of one attempt to remove rows from a PostgreSQL table without changing other tables.
 enum Outcome<'a> {
     Removed(u64),
     RolledBack(&'a Link),
@@ -117,8 +120,8 @@ const WRITES: &str =
 const UNDO: &str = "ROLLBACK TO SAVEPOINT cleanup";
 
 impl Target {
-    /// Removes rows that the source did not delete itself, without changing any other table.
-    /// Returns the number of rows removed.
+    /// Removes target rows for which the source ran no `DELETE`, such as rows missing from a
+    /// snapshot, without changing any other table. Returns the number of rows removed.
     pub(crate) async fn clean_up(
         &mut self,
         settings: &Settings,
@@ -177,8 +180,11 @@ impl Target {
         Err(reaches_other_table(cleanup, links.first().unwrap_or(&unnamed), ""))
     }
 
-    /// Runs a cleanup on PostgreSQL and returns the number of removed rows. The first attempt
-    /// leaves all constraints and triggers enabled, so that they can still reject a delete.
+    /// Runs the row removal statements of `cleanup` on PostgreSQL, and returns the number of
+    /// removed rows.
+    ///
+    /// The first attempt leaves all constraints and triggers enabled, so that they can still reject
+    /// a delete.
     async fn clean_up_postgres(
         &mut self,
         settings: &Settings,

@@ -1,9 +1,9 @@
 //! Tracks whether each target table differs from its source table, and why. A complete snapshot
-//! clears the difference.
+//! marks the table as matching again.
 //!
-//! Each table's state is an extra row of `highwater_tables`, whose key is `#` followed by the
-//! table's name. Release 0.2.0 ignores such rows, and an upgrade needs no privilege to create or
-//! alter a table.
+//! Each table's state is an extra row in the existing bookkeeping table `highwater_tables`, so an
+//! upgrade needs no privilege to create or alter a table. The row's key is `#` followed by the
+//! table's name. Highwater 0.2.0 ignores such rows.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +20,10 @@ use crate::sql::literal;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Defect {
-    /// The target table missed a change. The source skipped it, its record lacked values, or it
-    /// matched no target row.
+    /// A source change was not applied to the target table. The source connector skipped the
+    /// change, its record lacked values, or it matched no target row.
     MissedChanges,
-    /// A schema change left the table without values that only a snapshot can supply.
+    /// After a schema change, the target table lacks values. Only a new snapshot can supply them.
     Unfilled,
     /// The table was dropped in the target.
     Dropped,
@@ -41,16 +41,16 @@ enum Snapshot {
     /// it.
     AwaitingTable,
     Running,
-    /// The snapshot is running, but a foreign key action could not be replayed on rows that the
-    /// snapshot may already have delivered.
+    /// The snapshot is running, but rows that it has already delivered may be outdated. The sink
+    /// could not reproduce a source foreign key action, such as a cascading delete, on them.
     Outdated,
 }
 
 /// An event that affects whether a target table is known to match its source table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyEvent {
-    /// The sink has written to the target table. This event is used only if the sink's settings do
-    /// not make it record the table's source table.
+    /// The sink has written to the target table. Used only if neither `Target::reserve` nor
+    /// `Target::remember` records that this connector writes the table.
     Written,
     /// The sink wrote the table earlier, but the table no longer exists.
     Missing,
@@ -62,9 +62,11 @@ pub(crate) enum CopyEvent {
     /// A record was skipped, so a running snapshot is incomplete.
     Skipped,
     MissedChange,
-    /// A foreign key action from the source could not be replayed on the target table. A snapshot
-    /// that is already running cannot repair this, because it may have read the affected rows
-    /// earlier.
+    /// The sink could not reproduce a source foreign key action, such as a cascading delete, on the
+    /// target table.
+    ///
+    /// A snapshot that is already running cannot repair the table, because it may have read the
+    /// affected rows before the action.
     MissedAction,
     Unfilled,
     /// The target table no longer lacks values, because the source has dropped all the columns
@@ -86,8 +88,8 @@ impl From<&Partition> for CopyName {
 }
 
 impl Shape {
-    /// Returns the name under which the sink stores whether this table matches its source. Each
-    /// source partition has its own name, even if partitions share a target table.
+    /// Returns the name under which this table's replication state (`CopyState`) is stored. Each
+    /// source partition has its own state, even if partitions share a target table.
     pub(crate) fn copy_name(&self) -> CopyName {
         let source = self.source.as_ref().map(|(_, table)| table.clone());
         self.partition()
@@ -194,8 +196,8 @@ impl Target {
         Ok(states.into_iter().filter_map(|(table, state)| Some((table, state.defect?))).collect())
     }
 
-    /// Applies `event` to the stored record of whether a target table matches its source table.
-    /// Uses the open transaction if there is one.
+    /// Updates the stored state that says whether a target table matches its source table,
+    /// according to `event`. Uses the open transaction if there is one.
     pub(crate) async fn note(&mut self, shape: &Shape, event: CopyEvent) -> Result<()> {
         self.note_named(shape.copy_name(), event).await
     }

@@ -1,7 +1,8 @@
-//! Stores each [`Mapping`] as JSON in extra rows of `highwater_tables`.
+//! Stores each source-to-target table [`Mapping`] as JSON in the target database.
 //!
-//! The rows' names begin with a dot, which no table's name does. Release 0.2.0 ignores them, and an
-//! upgrade needs no privilege to create or alter a table.
+//! The mappings are extra rows in the existing bookkeeping table `highwater_tables`, so an upgrade
+//! needs no privilege to create or alter a table. Their keys begin with a dot, so they cannot
+//! collide with a table's name. Highwater 0.2.0 ignores these rows.
 
 use sha2::{Digest as _, Sha256};
 
@@ -117,8 +118,8 @@ impl Target {
 
     /// Finds a PostgreSQL table by its OID (`marker`), and returns its current name.
     ///
-    /// MySQL tables are not searched. Their marker is a table comment, which `CREATE TABLE ...
-    /// LIKE` duplicates.
+    /// MySQL tables are not searched. There the marker is a table comment, which may not be unique
+    /// because `CREATE TABLE ... LIKE` copies it.
     pub(crate) async fn find_marker(&mut self, marker: &Marker) -> Result<Option<TableName>> {
         if self.engine() == Engine::MySql {
             return Ok(None);
@@ -133,8 +134,8 @@ impl Target {
         Ok(name.map(|[schema, table]| TableName { schema: Some(schema), table }))
     }
 
-    /// Returns the indexes of the `tables` that were replaced: a table with that name exists, but
-    /// it has a different `Marker`.
+    /// Returns the indexes of those `tables` that another table of the same name has replaced. A
+    /// replacement is detected by its different `Marker` (OID or table comment).
     pub(crate) async fn replaced(
         &mut self,
         tables: &[(&TableName, &Marker)],

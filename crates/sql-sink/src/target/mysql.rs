@@ -1,4 +1,4 @@
-//! A session in MySQL or MariaDB.
+//! The sink's connection to a MySQL or MariaDB target, and its catalog queries.
 
 use std::time::Duration;
 
@@ -13,8 +13,10 @@ use crate::settings::Settings;
 use crate::sql::{Column, Dialect as _, MARKER, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
-/// The SQL that sets up a session. Strict mode turns truncation into an error. Zero dates and zero
-/// keys stay as the source has them.
+/// The SQL that configures each MySQL session.
+///
+/// Strict mode rejects a value that does not fit instead of truncating it. The date `0000-00-00`,
+/// and 0 in an `AUTO_INCREMENT` column, are stored unchanged.
 const SESSION: &str = "SET character_set_results = utf8mb4, sql_safe_updates = 0, sql_mode = \
     'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO,NO_BACKSLASH_ESCAPES,NO_ENGINE_SUBSTITUTION'";
 
@@ -218,8 +220,8 @@ pub(super) fn other_comment(name: &TableName, comment: &str, result: usize) -> S
 
 /// Returns an SQL condition that is true if a foreign key refers to the table `name`.
 ///
-/// MariaDB opens every table that it searches. Other databases are therefore searched only if the
-/// sink writes to other databases.
+/// The search is slow in MariaDB, which opens every table that it examines. It therefore covers
+/// other databases only if the sink writes to other databases.
 fn refers_to(name: &TableName) -> String {
     let [schema, table] = literals(name);
     let side = if name.schema.is_some() { "unique_constraint_schema" } else { "constraint_schema" };
@@ -248,8 +250,8 @@ pub(super) fn newly_linked_tables(tables: &[&Table]) -> String {
     tables.iter().map(query).collect::<Vec<_>>().join(" UNION ALL ")
 }
 
-/// Returns a query for the triggers that a delete or a soft delete on the table fires. Each result
-/// row describes one `cleanup::Link`.
+/// Returns a query for the triggers that fire when a row of the table is deleted or marked as
+/// deleted. Each result row has the fields of a `cleanup::Link`.
 pub(super) fn removal_triggers(name: &TableName) -> String {
     let [schema, table] = literals(name);
     format!(

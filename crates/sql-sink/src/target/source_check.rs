@@ -13,7 +13,8 @@ use crate::sql::Dialect as _;
 use crate::sql::literal;
 use crate::types::Engine;
 
-/// The result of checking whether a table with the source's names is the source table itself.
+/// The result of checking whether a target table is the very table from which its records were
+/// captured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Likeness {
     OtherServer,
@@ -111,8 +112,8 @@ const SLOTS: &str = "SELECT 1 FROM pg_catalog.pg_replication_slots LEFT JOIN pg_
 const VARIABLES: &str =
     "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'log_bin_basename')";
 
-/// A query for the MySQL sessions that read the binary log from the same host as the sink. Replicas
-/// are assumed to run on other hosts.
+/// A query for the MySQL sessions that read the binary log from the sink's own host. Such a session
+/// is taken to be a source connector, because replicas normally run on other hosts.
 const LOCAL_READERS: &str =
     "SELECT 1 FROM information_schema.processlist r, information_schema.processlist own
     WHERE r.command LIKE 'Binlog Dump%' AND own.id = CONNECTION_ID()
@@ -123,10 +124,10 @@ struct BinaryLog {
     server_id: u64,
     /// The server's UUID. Empty in MariaDB.
     uuid: String,
-    /// The path of the binary log files, without their number.
+    /// The common path prefix of the binary log files, without the numeric extension.
     path: String,
-    /// The sequence number and size of the newest binary log file. `None` if the user may not see
-    /// them.
+    /// The sequence number and size of the newest binary log file. `None` if the database user
+    /// lacks the privilege to read this information.
     end: Option<(u64, u64)>,
     has_local_reader: bool,
 }

@@ -1,4 +1,5 @@
-//! Chooses the type of a new column. `docs/reference/sql-sink.md` has the same mapping as a table.
+//! Chooses the SQL type of a new target column. `docs/reference/sql-sink.md` documents this type
+//! mapping.
 
 use super::{ColumnType, Engine, SqlType as T};
 
@@ -9,8 +10,8 @@ const MYSQL_INLINE: u32 = 255;
 /// The number of utf8mb4 characters that fit into an InnoDB index.
 const MYSQL_INDEX: u32 = 768;
 
-/// Returns the SQL type for a new column. `key_columns` is the number of columns in the key that
-/// contains this column, or 0.
+/// Returns the SQL type for a new target column. For a key column, `key_columns` is the number of
+/// columns in the key. For any other column it is 0.
 pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -> String {
     let native = column.native.as_ref().filter(|(own, _)| *own == engine).map(|(_, name)| name);
     let is_large = matches!(column.kind, T::Binary(None | Some(256..)) | T::Json);

@@ -1,5 +1,5 @@
-//! Checks a value against its column. Both databases round numbers and times without an error,
-//! so the sink must find those cases itself.
+//! Checks that a target column can store a value exactly. PostgreSQL and MySQL round numbers and
+//! times silently, so the sink must detect those cases itself.
 
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Engine, Limit, SqlType as T};
 
-/// The reason that a value does not fit.
+/// The reason that a target column cannot store a value exactly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
     /// The value has too many fractional second digits. `time.truncate.enabled` would accept it.
@@ -130,7 +130,8 @@ pub(super) fn fit_fraction(text: &mut String, most: usize, truncates: bool) -> R
     Ok(())
 }
 
-/// Converts a time with an offset to one without. Returns `None` if it has no offset.
+/// Converts a timestamp with a UTC offset to UTC, and returns it without an offset. Returns `None`
+/// if the text has no offset or cannot be converted.
 fn in_utc(text: &str) -> Option<String> {
     let (time, era) = text.strip_suffix(" BC").map_or((text, ""), |time| (time, " BC"));
     let clock = time.find(':')?;
@@ -180,7 +181,8 @@ pub(super) fn scale(text: &str) -> i64 {
     significant(text).map_or(0, |(_, power)| (-power).max(0))
 }
 
-/// Returns whether the number reads back the same from a floating-point column.
+/// Returns true if the decimal number `text` keeps all its digits when it is stored as the
+/// floating-point type `F` and read back.
 fn survives<F: std::str::FromStr + std::fmt::LowerExp>(text: &str) -> bool {
     let Some((digits, power)) = significant(text) else { return true };
     let stored = text.parse::<F>().map(|float| format!("{float:e}")).unwrap_or_default();

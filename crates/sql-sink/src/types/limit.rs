@@ -5,7 +5,7 @@ use super::fit::{ROUNDED, fit_fraction, scale, significant};
 use super::parse::split;
 use super::{Engine, Unfit};
 
-/// The fields of an interval, from the largest.
+/// The units of an SQL interval, ordered from largest to smallest.
 const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
 
 /// A column limit that the target enforces by silently rounding or shortening a value.
@@ -17,7 +17,8 @@ pub(crate) enum Limit {
     Scale(i64),
     Money,
     FractionalSeconds(usize),
-    /// The smallest field of an interval, as an index into [`FIELDS`].
+    /// The smallest unit that an interval column stores, as an index into [`FIELDS`]. For `interval
+    /// day`, the unit is `day`.
     LastField(usize),
     /// A `YEAR` column, in which MySQL adds a century to the years 1 to 99.
     Year,

@@ -1,4 +1,5 @@
-//! Reads the type names of sources and targets.
+//! Parses the SQL type names of source and target databases, such as `decimal(10,2)`, into
+//! `ColumnType`.
 
 use super::{Engine, SqlType as T};
 
@@ -34,7 +35,7 @@ impl From<Engine> for Origin {
     }
 }
 
-/// A column's type.
+/// The SQL type of a source or target column, parsed from its type name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ColumnType {
     pub(crate) kind: T,
@@ -103,7 +104,8 @@ const MYSQL_SPATIAL: [&str; 9] = [
 ];
 
 impl ColumnType {
-    /// Reads a type such as `timestamp(3) with time zone`. An unknown one is [`T::Other`].
+    /// Parses a type name such as `timestamp(3) with time zone`. An unknown type name yields
+    /// [`T::Other`].
     pub(crate) fn parse(origin: Origin, declared: &str) -> Self {
         let declared = declared.to_ascii_lowercase();
         // MariaDB appends comments, such as /*M!100301 COMPRESSED*/.
@@ -154,8 +156,8 @@ pub(super) fn split(declared: &str) -> (String, Vec<i64>, bool) {
     (words.split_ascii_whitespace().collect::<Vec<_>>().join(" "), sizes, is_plain)
 }
 
-/// Normalizes a decimal's precision and scale. Oracle and PostgreSQL allow a negative scale, and a
-/// scale above the precision.
+/// Converts a decimal type's precision and scale so that `0 <= scale <= precision`. Oracle and
+/// PostgreSQL allow a scale outside that range.
 fn decimal(precision: i64, scale: i64) -> (u32, u32) {
     let clamped = |digits: i64| u32::try_from(digits.clamp(0, 100_000)).unwrap_or_default();
     (clamped((precision - scale.min(0)).max(scale)), clamped(scale))

@@ -1,5 +1,5 @@
-//! Checks that the target would return a value unchanged when the source type and the column type
-//! belong to different families (rule R11).
+//! Checks that a value reads back unchanged from a target column of a different kind of type, such
+//! as text written to an integer column.
 //!
 //! For example, an integer column would store the texts `01` and `1` as the same value.
 
@@ -11,9 +11,9 @@ const CHANGED: Unfit = Unfit::Other("it would read back in another form");
 /// Rejects a value that would read back differently from a column of type `target`, such as `01` in
 /// an integer column.
 ///
-/// If `is_described` is false, the source type is unknown. The text may then be a converter's
-/// encoding, such as `1.50` for a decimal. In that case only numbers with leading zeros, a plus
-/// sign or spaces are rejected.
+/// If `is_described` is false, the source type is unknown, and the text may be a converter's
+/// encoding of a number, such as `1.50`. In that case the only rejected values are numbers with
+/// leading zeros, a plus sign or spaces.
 pub(crate) fn reads_back(
     text: &str,
     (source, target): (T, T),

@@ -1,8 +1,8 @@
 //! Finds, renames and drops the target tables of source tables.
 //!
-//! If another table needs a target table's name, the target table is renamed to a placeholder name.
-//! It is kept because a later record may rename it, as when two tables swap names. Only a table
-//! that the sink created is ever dropped.
+//! If a second table needs the name of an existing target table, the existing table is renamed to a
+//! placeholder name. It is not dropped, because a later record may give it a new name, as when two
+//! tables swap names. The sink only ever drops tables that it created.
 
 use std::sync::Arc;
 
@@ -38,10 +38,10 @@ impl Applier {
         self.mappings.values().filter(is_there).min_by_key(|other| other.is_dropped).cloned()
     }
 
-    /// Creates the mapping between a source table's ids and an existing target table. They are
-    /// matched by the table and column names from before the schema change.
+    /// Links the source table `id` to an existing target table, and stores the mapping.
     ///
-    /// Returns `stored` unchanged if no target table matches.
+    /// The target table and its columns are found by their names in `before`, the layout before the
+    /// schema change. Returns `stored` unchanged if no target table matches.
     pub(super) async fn adopt(
         &mut self,
         id: &str,
@@ -112,8 +112,11 @@ impl Applier {
         self.store(mapping).await
     }
 
-    /// Looks for target tables that somebody has dropped and created again, which no write would
-    /// reveal. Each call checks the next group of tables.
+    /// Detects target tables that a user has dropped and recreated. Writes to such a table still
+    /// succeed, so they do not reveal it.
+    ///
+    /// Each call checks up to [`CHECKED_AT_ONCE`] tables, and the next call continues with the
+    /// following ones.
     pub(super) async fn check_copies(&mut self) -> Result<()> {
         if self.mappings.is_empty() {
             self.mapping("").await?;
@@ -216,11 +219,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns true if an existing target table must be renamed before the record's new source
-    /// table can use its name.
+    /// Returns true if the target table name that a new source table needs is taken, and the
+    /// existing target table must be renamed first.
     ///
-    /// That target table belongs to another source table, which may still exist under a different
-    /// name.
+    /// The existing target table belongs to another source table, which may still exist under a
+    /// different name.
     pub(super) fn must_vacate(&self, Subject { shape, identity, .. }: Subject<'_>) -> bool {
         let occupant = self.occupant(&shape.table, &identity.table_id);
         // A new partitioned table first shows in a partition's record, which cannot say what it replaces.
@@ -234,8 +237,8 @@ impl Applier {
             && occupant.is_some_and(is_alive)
     }
 
-    /// Returns true if a partition's record gives its partitioned table a name that, as far as the
-    /// sink knows, belongs to another table.
+    /// Returns true if a partition's record uses a name for its partitioned table that the sink has
+    /// mapped to a different table.
     ///
     /// This happens after a partitioned table is renamed. Row changes with the new name arrive
     /// before the record that reports the rename.
@@ -250,10 +253,11 @@ impl Applier {
             && self.occupant(&shape.table, &identity.table_id).is_some_and(has_name)
     }
 
-    /// Frees the target table name that a record needs. If the target table of another source table
-    /// has that name, it is renamed to a placeholder name.
+    /// Frees the target table name that a record needs.
     ///
-    /// Any other table with that name is left unchanged and returned.
+    /// If the table with that name is mapped to another source table, it is renamed to a
+    /// placeholder name. If it is any other table, it is left unchanged and its definition is
+    /// returned.
     async fn vacate(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,
@@ -303,8 +307,8 @@ impl Applier {
         )
     }
 
-    /// Maps the record's source table to the target table that its shape names. Returns `None` if
-    /// another source table is also written to that target table.
+    /// Maps the record's source table to the target table with the name that the record calls for.
+    /// Returns `None` if another source table is also written to that target table.
     ///
     /// `previous` is the mapping that the source table had before a rename. The old target table is
     /// left unchanged.

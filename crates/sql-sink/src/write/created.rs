@@ -1,5 +1,5 @@
-//! Removes indexes, constraints and types that Highwater copied to the target when they block a
-//! write or a schema change.
+//! Removes indexes, constraints and types from the target when they block a write or a schema
+//! change. Only objects that Highwater copied from the source are removed.
 //!
 //! This module has no effect with `schema.copy=none`.
 
@@ -36,8 +36,8 @@ impl Applier {
     /// Returns true if the target may have rejected `entry` because of a constraint or another
     /// definition that Highwater created.
     ///
-    /// The writer must then stop with `error`, so that [`Self::remove_obstacles`] can remove that
-    /// definition.
+    /// In that case the caller must abort the batch with `error`. [`Self::remove_obstacles`] then
+    /// removes the definition.
     pub(super) async fn meets_obstacle(
         &mut self,
         entry: &Entry,
@@ -145,8 +145,8 @@ impl Applier {
         Ok(false)
     }
 
-    /// Turns a generated column that Highwater created into an ordinary column, because change
-    /// records now contain its values.
+    /// Turns a generated target column into an ordinary column, so that the sink can write the
+    /// values that change records now contain. Applies only to columns that Highwater created.
     pub(super) async fn accept_values(&mut self, table: &Table, column: &str) -> Result<()> {
         let obstacles = Obstacles::read(&mut self.target, &self.settings, &table.name).await?;
         let statements =

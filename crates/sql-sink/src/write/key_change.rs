@@ -1,5 +1,5 @@
-//! Merges the delete, tombstone and create that represent a key change on a per-table topic into
-//! one update.
+//! Merges the three records of a primary key change into one update. A per-table topic represents a
+//! key change as a delete, a tombstone and a create.
 //!
 //! The update keeps unchanged column values, and makes foreign keys act as they did in the source.
 
@@ -29,8 +29,10 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
     }
 }
 
-/// Merges the delete and the create of a key change into one update, if the create has all column
-/// values. The entries must already be bound to their target tables.
+/// Merges the delete record and the create record of a primary key change into one update, if the
+/// create has all column values.
+///
+/// The target table of each entry must already be resolved.
 pub(super) fn join_whole_rows(batch: &mut [Entry]) {
     for at in 0..batch.len() {
         let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };

@@ -215,8 +215,10 @@ impl Applier {
         self.store(own).await.map(|()| had_rows)
     }
 
-    /// Deletes a detached or dropped partition's rows from the target table, selecting them by the
-    /// partition's bounds. Used if the partition's records carried the partitioned table's name.
+    /// Deletes the target rows that lie within the bounds of a detached or dropped partition.
+    ///
+    /// Used if the partition's records carried the partitioned table's name, so that the sink could
+    /// not track the partition's rows.
     async fn remove_by_bounds(
         &mut self,
         Subject { shape, identity, .. }: Subject<'_>,

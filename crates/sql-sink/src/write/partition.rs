@@ -8,7 +8,8 @@ use highwater_connector::{Hw, LogRecord, TopicPartition};
 use crate::error::{Result, position_lost};
 use crate::target::Checkpoint;
 
-/// The state of a partition after the records that have been queued so far.
+/// The sink's state for one topic partition. It reflects all records queued for the writer,
+/// including those not yet committed.
 #[derive(Debug, Default)]
 pub(super) struct PartitionState {
     /// The offset of the next record. `None` if there is no checkpoint and no record has been read.
@@ -68,8 +69,8 @@ impl PartitionState {
         self.marks.generation != Some(hw.generation)
     }
 
-    /// Updates the state for a new record. Returns true if the record begins a new transaction
-    /// although the previous one's last record never arrived.
+    /// Updates the partition's state for a new record. Returns true if the record implicitly ends
+    /// an open source transaction, whose last record never arrived.
     pub(super) fn advance(&mut self, hw: &Hw, is_trail: bool) -> bool {
         let is_other =
             self.starts_generation(hw) || hw.lane.is_some() && self.marks.within(hw).is_none();

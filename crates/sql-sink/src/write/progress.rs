@@ -1,4 +1,4 @@
-//! The state that the writer reports to its task.
+//! The counters and warnings that the database writer reports to its sink task.
 
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 
@@ -10,7 +10,8 @@ use crate::types::Conversions;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) rows: u64,
-    /// Rows that were inserted from an update that lacked some column values.
+    /// The number of rows that were inserted with missing column values, because an update record
+    /// lacked those values.
     pub(super) incomplete: u64,
     /// The number of changes that matched no row in a table without a key.
     pub(super) not_found: u64,
@@ -48,8 +49,8 @@ pub(super) struct Progress {
     /// remaining records.
     pub(super) is_waiting: bool,
     pub(super) defects: Defects,
-    /// The number of rows that are postponed after a unique violation as of the last commit, and
-    /// the table name of one of them.
+    /// The number of rows that await a retry after a unique index violation, and the table of one
+    /// such row. Updated at each commit.
     pub(super) waiting_rows: Option<(u64, String)>,
     /// A warning for the status, set while definitions from the source's catalog cannot be applied
     /// to the target.
