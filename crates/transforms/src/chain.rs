@@ -255,6 +255,11 @@ impl Chain {
         self.links.iter().find(|link| link.transform.reroutes()).map(|link| link.name.as_str())
     }
 
+    /// Returns the name of the first transform that masks or removes fields.
+    pub fn hiding(&self) -> Option<&str> {
+        self.links.iter().find(|link| link.hiding.is_some()).map(|link| link.name.as_str())
+    }
+
     /// Applies the transforms to a record. Returns `None` if the record is dropped.
     ///
     /// # Errors

@@ -65,6 +65,21 @@ class Transforms(HttpSinkTest):
         self.capture(transform("MaskField$Value", fields="card"))
         self.assertNotIn(CARD, self.trail())
 
+    def test_dead_letters_of_a_masking_source_get_a_warning(self) -> None:
+        config = {"connector.class": "postgres", "name": self.name, "topic.prefix": self.name}
+        config |= {"database.hostname": "127.0.0.1", "database.port": self.cluster.port}
+        config |= {"database.user": "open", "database.dbname": "postgres"}
+        config |= {"errors.deadletterqueue.topic.name": "skipped"}
+
+        def validated(settings: dict[str, str]) -> str:
+            answer = self.server.rest("PUT", "/connector-plugins/postgres/config/validate", config | settings)
+            self.assertEqual(answer["error_count"], 0)
+            return json.dumps(answer)
+
+        warning = "dead-letter topic skipped can receive the values that transform a hides"
+        self.assertIn(warning, validated(transform("MaskField$Value", fields="card")))
+        self.assertNotIn(warning, validated(transform("InsertHeader", header="h", **{"value.literal": "v"})))
+
     def test_source_removes_columns(self) -> None:
         self.capture(transform("ReplaceField$Value", exclude="card"))
         self.assertNotIn('"card"', self.trail())
