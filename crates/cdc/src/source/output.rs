@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, ErrorKind, Generation, Position, SchemaAndValue, SkippedRow, SourceRecord,
-    TableDescription, Type, qualified_name, schema_topic,
+    ConnectorError, ErrorKind, Generation, Position, RecordPath, SchemaAndValue, SkippedRow,
+    SourceRecord, TableDescription, Type, qualified_name, schema_topic,
 };
 
 use super::{Name, Result, SourceSettings, patch_command};
@@ -355,6 +355,8 @@ impl Output {
             note => note.unwrap_or_default(),
         };
         error.what += &note;
+        // Gap records and dead letters bypass the transforms, which may mask the key.
+        let key = key.filter(|_| self.settings.options.path != RecordPath::Transformed);
         let what = format!("a row of {} was skipped: {cause}{note}", table_name(change.table));
         let gap = Change { op: Op::Gap { code: error.code, what: &what }, ..*change };
         self.factory.records(&gap, position, &mut self.records).map_err(|_| error.clone())?;

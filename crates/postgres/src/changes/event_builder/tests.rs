@@ -2,7 +2,7 @@
 //! again exactly the records that follow the stored offset.
 
 use highwater_connector::{
-    Generation, OtherKey, RecordKind, Routing, SourceOffset, TableDescription,
+    Generation, OtherKey, RecordKind, RecordPath, Routing, SourceOffset, TableDescription,
 };
 use proptest::prelude::*;
 
@@ -319,6 +319,26 @@ fn oversized_row_fails_only_in_a_captured_table() {
     assert!(error.what.contains("public.t1") && error.what.contains(r#"{"id":42}"#), "{error}");
     assert!(error.what.contains("99999"), "{error}");
     assert!(cut(0).is_ok());
+}
+
+#[test]
+fn a_skipped_row_has_no_key_if_a_transform_may_mask_it() {
+    for (path, has_key) in [(RecordPath::Direct, true), (RecordPath::Transformed, false)] {
+        let mut settings = Settings::sample();
+        settings.source.is_per_table = false;
+        settings.source.record_limit = 10_000;
+        settings.source.options.path = path;
+        let mut engine = engine(&offset(10));
+        engine.delivery.output = Output::new(&settings, "d", Generation::from_bits(1), Vec::new());
+        engine.delivery.output.shared.is_tolerant = true;
+        let mut items = run(&mut engine, &[begin(20), relation(1, 1)]).unwrap();
+        let wire = Bytes::from_static(b"I\0\0\0\x01N\0\x02t\0\0\0\x0242t");
+        engine.cut(wire, 99_999, &mut items).unwrap();
+        assert_eq!(engine.delivery.output.shared.skipped[0].key.is_some(), has_key);
+        items.extend(run(&mut engine, &[commit(20, 21)]).unwrap());
+        let gap = records(items).into_iter().rfind(|record| record.hw.is_some()).unwrap();
+        assert_eq!(gap.key.is_some(), has_key);
+    }
 }
 
 /// One change within a simulated transaction.
