@@ -10,7 +10,7 @@ use highwater_testkit::Deadline;
 use highwater_worker::{ExactlyOnceSupport, Sharing, WorkerConfig};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::support::bench::{Bench, TestWorker, config, written};
 use crate::support::clock::Clock;
@@ -305,9 +305,8 @@ async fn local_fencing_does_not_wait_for_another_workers_fencing() {
     scene.clock.pass(Duration::from_secs(1)).await;
     let more = json!({ "connectors": ["b"], "tasks": { "a": [0], "b": [0] } });
     scene.group.rebalance().await.give(&more);
-    let given = Instant::now();
-    life.api.until_task("b", "RUNNING").await;
-    assert!(given.elapsed() < Duration::from_secs(5), "{:?}", given.elapsed());
+    // The task of `a` waits 10 s for the fencing, and the task of `b` must start during that wait.
+    scene.clock.before(Duration::from_secs(5), life.api.until_task("b", "RUNNING")).await;
     assert_eq!(scene.bench.server.state().starts.len(), 1, "`a` is not fenced");
 }
 

@@ -6,19 +6,28 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{advance, sleep};
+use tokio::time::{advance, sleep, timeout};
 
 const TICK: Duration = Duration::from_millis(1);
 
-/// The speed-up factor during [`Clock::pass`].
-const FAST: u32 = 10;
+/// The test time that passes in each tick at the lowest speed.
+const STEP: Duration = Duration::from_micros(50);
+
+/// The steps per tick during [`Clock::before`].
+const SLOW: u32 = 1;
+
+/// The steps per tick at which the clock keeps up with real time.
+const NORMAL: u32 = 20;
+
+/// The steps per tick during [`Clock::pass`].
+const FAST: u32 = 10 * NORMAL;
 
 /// Advances the time of a single-threaded runtime that was started paused.
 pub(crate) struct Clock(Arc<AtomicU32>);
 
 impl Clock {
     pub(crate) fn start() -> Self {
-        let speed = Arc::new(AtomicU32::new(1));
+        let speed = Arc::new(AtomicU32::new(NORMAL));
         let (ticks, mut ticked) = mpsc::channel(1);
         // A running blocking task stops Tokio from auto-advancing to the next timer.
         tokio::task::spawn_blocking(move || {
@@ -29,16 +38,25 @@ impl Clock {
         let read = Arc::clone(&speed);
         tokio::spawn(async move {
             while ticked.recv().await.is_some() {
-                advance(TICK * read.load(Ordering::Relaxed)).await;
+                advance(STEP * read.load(Ordering::Relaxed)).await;
             }
         });
         Self(speed)
     }
 
-    /// Sleeps for `time` on the test clock, which runs `FAST` times faster during the sleep.
+    /// Sleeps for `time` on the test clock, which runs ten times faster during the sleep.
     pub(crate) async fn pass(&self, time: Duration) {
         self.0.store(FAST, Ordering::Relaxed);
         sleep(time).await;
-        self.0.store(1, Ordering::Relaxed);
+        self.0.store(NORMAL, Ordering::Relaxed);
+    }
+
+    /// Waits for a condition that must hold without the help of any timer longer than `limit`. The
+    /// clock runs twenty times slower meanwhile, so that a busy machine does not reach the limit.
+    pub(crate) async fn before<T>(&self, limit: Duration, condition: impl Future<Output = T>) -> T {
+        self.0.store(SLOW, Ordering::Relaxed);
+        let found = timeout(limit, condition).await;
+        self.0.store(NORMAL, Ordering::Relaxed);
+        found.expect("the condition holds before a longer timer expires")
     }
 }
