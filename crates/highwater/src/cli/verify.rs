@@ -96,15 +96,15 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     let is_live = !sinks.is_empty() && is_released(&mut target, &source.name, sink).await;
     drop((source, target));
     let scope = Scope { tables: &tables, names: &names, is_whole: named.is_empty() };
-    let verdict = Verdict::of(endpoints.each_mut(), scope, &options).await?;
+    let comparison = Comparison::of(endpoints.each_mut(), scope, &options).await?;
     let printed = match cli.output {
-        Output::Text => output::line(&verdict.text(true)),
-        Output::Json => output::json(&verdict.json()),
+        Output::Text => output::line(&comparison.text(true)),
+        Output::Json => output::json(&comparison.json()),
     };
     // A reader that has gone away must not turn a difference into exit code 0.
     match printed.map_err(CliError::from) {
         Err(error) if error.code != OUTPUT_CLOSED => Err(error),
-        _ => match verdict.outcome(pipeline.as_ref(), &all, arguments.strict) {
+        _ => match comparison.outcome(pipeline.as_ref(), &all, arguments.strict) {
             Err(error) if is_live && error.code == DIFFERENT => Err(error.remedy(
                 "the target has been cut over, so the rows that applications wrote to it differ from the \
                  source. Correct any other difference in the target; a snapshot would delete those rows",
@@ -134,12 +134,12 @@ fn given_rules(settings: &[String]) -> Result<Map<String, Value>, CliError> {
 }
 
 /// The result of comparing two databases.
-pub(super) struct Verdict {
+pub(super) struct Comparison {
     pub(super) reports: Vec<TableReport>,
     pub(super) notes: Vec<Note>,
 }
 
-impl Verdict {
+impl Comparison {
     /// Compares the rows of the source and target databases. Then compares their indexes, sequences
     /// and large objects.
     pub(super) async fn of(

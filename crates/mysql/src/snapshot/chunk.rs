@@ -1,7 +1,7 @@
 //! Merges the rows of a snapshot chunk with concurrent binlog changes, and tracks the key range
 //! that the snapshot has covered. Does no I/O.
 
-use super::Order;
+use super::KeyOrdering;
 use super::boundary::Boundary;
 use crate::changes::{OwnedRow, Window, key_of, sort_key};
 use crate::schema::{Definition, Layout};
@@ -38,7 +38,7 @@ pub(super) struct Chunk {
 /// yet. This requires an unfiltered snapshot, and keys that the connector can compare.
 pub(super) fn is_exact(job: &Job, definition: &Definition) -> bool {
     job.cursor.reach != Reach::All
-        && Order::of(definition) == Order::Known
+        && KeyOrdering::of(definition) == KeyOrdering::Known
         && job.condition.is_none()
 }
 

@@ -21,7 +21,7 @@ mod schedule;
 mod step;
 
 pub(crate) use boundary::is_unambiguous;
-pub(crate) use query::Order;
+pub(crate) use query::KeyOrdering;
 pub(crate) use readers::Readers;
 pub(crate) use schedule::Schedule;
 pub(crate) use step::Step;

@@ -14,7 +14,7 @@ use crate::schema::{Column, Definition, Kind, Layout};
 /// Indicates whether a table can be read in chunks by key, and whether the connector can compare
 /// those keys itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Order {
+pub(crate) enum KeyOrdering {
     /// The table cannot be read in chunks.
     None,
     /// Only the server can compare keys, because they have a collation.
@@ -23,7 +23,7 @@ pub(crate) enum Order {
     Known,
 }
 
-impl Order {
+impl KeyOrdering {
     pub(crate) fn of(definition: &Definition) -> Self {
         let of_column = |index: usize| match &definition.columns[index].kind {
             _ if definition.has_prefix_key => Self::None,

@@ -6,7 +6,7 @@ use highwater_cdc::source::{Cleanup, Ending, Stamp, after_last_row};
 use highwater_connector::{ConnectorError, Retry};
 use highwater_database::mysql::ClientError;
 
-use super::Order;
+use super::KeyOrdering;
 use super::batch::Batch;
 use super::read::LOCK_WARNING;
 use crate::catalog::{is_locked, probe};
@@ -62,7 +62,7 @@ impl Step<'_> {
             let error = ClientError::Server(1146, format!("{name} cannot be found"));
             return self.failed(error).await.map(|()| false);
         };
-        let is_read_whole = Order::of(&definition) == Order::None;
+        let is_read_whole = KeyOrdering::of(&definition) == KeyOrdering::None;
         let layout = Arc::new(tracker.catalog.layout(definition, Vec::new()).await?);
         let outcome = match is_read_whole {
             true => self.read_whole(&layout, &job).await,

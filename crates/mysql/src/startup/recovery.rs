@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::error::Result;
 use crate::output::topic;
 use crate::schema::Definition;
-use crate::snapshot::{Order, Schedule, is_unambiguous};
+use crate::snapshot::{KeyOrdering, Schedule, is_unambiguous};
 use crate::source::Context;
 use crate::tracking::{Began, Intent, Job, Known, Reach, table_read};
 
@@ -30,7 +30,7 @@ pub(super) async fn recover(cx: &mut Context, schedule: &mut Schedule) -> Result
         cx.state.tables().get(&name).and_then(Known::definition).cloned().unwrap_or_default();
     let topic = topic(&mut cx.output, &name)?;
     if cx.shared().is_per_table {
-        if Order::of(&definition) != Order::None {
+        if KeyOrdering::of(&definition) != KeyOrdering::None {
             schedule.select(&name);
             cx.load_delivered(&topic, &intent.point).await?;
         }
@@ -81,12 +81,9 @@ fn continue_after(
     let text = |name: &String| {
         key.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     };
-    let key = definition
-        .key
-        .iter()
-        .map(text)
-        .collect::<Option<Vec<_>>>()
-        .filter(|key| Order::of(definition) != Order::None && is_unambiguous(definition, key));
+    let key = definition.key.iter().map(text).collect::<Option<Vec<_>>>().filter(|key| {
+        KeyOrdering::of(definition) != KeyOrdering::None && is_unambiguous(definition, key)
+    });
     if op == "snapshot_end" || key.is_some() {
         job.rows += rows;
         job.cursor
@@ -94,7 +91,7 @@ fn continue_after(
             .get_or_insert(Began { point: intent.point, generation: intent.generation });
     }
     // Changes follow a chunk only once it is complete, and then its last row is the job's reach.
-    let is_exact = intent.reach != Reach::All && Order::of(definition) == Order::Known;
+    let is_exact = intent.reach != Reach::All && KeyOrdering::of(definition) == KeyOrdering::Known;
     if let Some(key) = key {
         if is_exact
             && intent.reach == job.cursor.frontier.clone().map_or(Reach::Nothing, Reach::UpTo)

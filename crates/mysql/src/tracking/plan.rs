@@ -7,7 +7,7 @@ use crate::schema::Definition;
 
 /// The outcome of a DDL statement for one table name, such as created, dropped or renamed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum DdlOutcome {
     /// After the statement, the name refers to a table that already existed. The field is that
     /// table's previous name, which differs only after a rename.
     Was(TableName),
@@ -25,7 +25,7 @@ pub(crate) enum Fate {
 #[derive(Clone, Debug)]
 pub(crate) struct TableChange {
     pub(crate) name: TableName,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: DdlOutcome,
     pub(crate) alteration: Alteration,
     pub(crate) is_truncated: bool,
     /// Whether rows were added, removed or changed without row events.
@@ -49,20 +49,21 @@ impl Plan {
         match effect {
             Effect::Create { may_exist: true, .. } if existing.any(|other| *other == name) => {}
             Effect::Create { columns, .. } => {
-                let change = self.reset(name, Fate::Created { has_columns: columns.is_some() });
+                let change =
+                    self.reset(name, DdlOutcome::Created { has_columns: columns.is_some() });
                 change.alteration = columns.unwrap_or_default();
             }
-            Effect::CreateSequence => drop(self.reset(name, Fate::Sequence)),
-            Effect::Drop => drop(self.reset(name, Fate::Dropped)),
+            Effect::CreateSequence => drop(self.reset(name, DdlOutcome::Sequence)),
+            Effect::Drop => drop(self.reset(name, DdlOutcome::Dropped)),
             Effect::DropDatabase => {
                 for table in existing.filter(|table| table.database == name.database) {
-                    self.reset(table.clone(), Fate::Dropped);
+                    self.reset(table.clone(), DdlOutcome::Dropped);
                 }
             }
             Effect::RenameTo(to) => {
                 let moved = TableChange { name: to.clone(), ..self.entry(name.clone()).clone() };
-                self.reset(name, Fate::RenamedAway);
-                *self.reset(to, Fate::RenamedAway) = moved;
+                self.reset(name, DdlOutcome::RenamedAway);
+                *self.reset(to, DdlOutcome::RenamedAway) = moved;
             }
             Effect::Truncate => self.entry(name).is_truncated = true,
             Effect::ReplaceRows => self.entry(name).replaces_rows = true,
@@ -81,16 +82,16 @@ impl Plan {
     fn entry(&mut self, name: TableName) -> &mut TableChange {
         match self.0.iter().position(|change| change.name == name) {
             Some(index) => &mut self.0[index],
-            None => self.reset(name.clone(), Fate::Was(name)),
+            None => self.reset(name.clone(), DdlOutcome::Was(name)),
         }
     }
 
-    fn reset(&mut self, name: TableName, fate: Fate) -> &mut TableChange {
+    fn reset(&mut self, name: TableName, outcome: DdlOutcome) -> &mut TableChange {
         self.0.retain(|change| change.name != name);
         let (alteration, index) = (Alteration::default(), self.0.len());
         self.0.push(TableChange {
             name,
-            fate,
+            outcome,
             alteration,
             is_truncated: false,
             replaces_rows: false,
@@ -102,7 +103,7 @@ impl Plan {
 impl TableChange {
     /// Returns the name that the table had before the statement, unless the table is new or gone.
     pub(crate) const fn source(&self) -> Option<&TableName> {
-        if let Fate::Was(name) = &self.fate { Some(name) } else { None }
+        if let DdlOutcome::Was(name) = &self.outcome { Some(name) } else { None }
     }
 
     pub(crate) fn is_renamed(&self) -> bool {
@@ -110,14 +111,14 @@ impl TableChange {
     }
 
     pub(crate) const fn is_gone(&self) -> bool {
-        matches!(self.fate, Fate::Dropped | Fate::RenamedAway)
+        matches!(self.outcome, DdlOutcome::Dropped | DdlOutcome::RenamedAway)
     }
 
     /// Returns the text that tells the operator why this name now refers to a different table: it
     /// was recreated, or another table was renamed to it.
     pub(crate) const fn replacement_reason(&self) -> &'static str {
-        match self.fate {
-            Fate::Created { .. } => "it was created again",
+        match self.outcome {
+            DdlOutcome::Created { .. } => "it was created again",
             _ => "another table took its name",
         }
     }
@@ -125,8 +126,8 @@ impl TableChange {
     /// Returns the table's definition after the statement, derived from the statement's text and
     /// the earlier definition `source`. Returns `None` if these do not determine it.
     pub(crate) fn predict(&self, source: Option<&Known>, origin: &str) -> Option<Definition> {
-        match self.fate {
-            Fate::Created { has_columns: true } if self.alteration.template.is_none() => {
+        match self.outcome {
+            DdlOutcome::Created { has_columns: true } if self.alteration.template.is_none() => {
                 let empty = Definition::default().adopt(&Definition::default(), origin);
                 empty.altered(&self.alteration, origin)
             }

@@ -8,7 +8,7 @@ use highwater_connector::TableDescription;
 
 use super::known::Settled;
 use super::listing::described_table;
-use super::plan::{Consumers, Fate, Plan, TableChange};
+use super::plan::{Consumers, DdlOutcome, Plan, TableChange};
 use super::stale::{Stale, end_jobs, is_withheld, queue_first};
 use super::{Cursor, Known, Tracker, restart};
 use crate::binlog::event::Event;
@@ -176,7 +176,7 @@ impl Tracker {
         change: &TableChange,
         source: Option<&Known>,
     ) -> Result<Settled> {
-        if change.fate == Fate::Sequence || source == Some(&Known::Sequence) {
+        if change.outcome == DdlOutcome::Sequence || source == Some(&Known::Sequence) {
             return Ok(Settled { known: Known::Sequence, is_unproven: false });
         }
         let (name, origin) = (&change.name, open.id_origin(&change.name));
@@ -184,7 +184,7 @@ impl Tracker {
         // A new table that the user may not read is reported at its first row.
         let is_denied =
             outlook.as_ref().is_some_and(|found| found.current == DictionaryLookup::Denied);
-        let is_created = matches!(change.fate, Fate::Created { .. });
+        let is_created = matches!(change.outcome, DdlOutcome::Created { .. });
         let is_unchanged = outlook.as_ref().is_some_and(|found| found.later.is_empty());
         let predicted = match is_created && !is_unchanged {
             true => self.predict_created(cx, change, &open.end, &origin).await?,
@@ -305,7 +305,7 @@ impl Tracker {
             return self.vacate(cx, name, None);
         }
         self.store(cx, name, None);
-        let dropped = old.definition().filter(|_| change.fate == Fate::Dropped);
+        let dropped = old.definition().filter(|_| change.outcome == DdlOutcome::Dropped);
         let change =
             dropped.and_then(|table| self.describe_drop(cx, statement.open, name, table, false));
         if change.is_some() || !is_withheld(cx, name) {

@@ -20,7 +20,7 @@ use crate::cli::capture::follow::print_new_warnings;
 use crate::cli::endpoint::selected;
 use crate::cli::pipeline::Pipeline;
 use crate::cli::replicate::schema::Schema;
-use crate::cli::verify::{self, Verdict};
+use crate::cli::verify::{self, Comparison};
 use crate::error::{CliError, Exit};
 use crate::output;
 use crate::record_text::printable;
@@ -270,9 +270,10 @@ impl Cutover<'_> {
         options: &CopyOptions,
         has_copied_large_objects: bool,
     ) -> Result<(), CliError> {
-        let verdict = Verdict::of([&mut self.source, &mut self.target], scope, options).await?;
-        if let Err(error) = verdict.outcome(Some(pipeline), scope.tables, false) {
-            output::note(&verdict.text(false));
+        let comparison =
+            Comparison::of([&mut self.source, &mut self.target], scope, options).await?;
+        if let Err(error) = comparison.outcome(Some(pipeline), scope.tables, false) {
+            output::note(&comparison.text(false));
             // The connector knows why it does not capture a table.
             print_new_warnings(self.api, &pipeline.source.name, &HashSet::new()).await;
             return Err(error);
@@ -284,11 +285,11 @@ impl Cutover<'_> {
             return Err(self.still_written(pipeline, "a sequence").await);
         }
         if has_copied_large_objects
-            && verdict.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
+            && comparison.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
         {
             return Err(self.still_written(pipeline, "a large object").await);
         }
-        for report in &verdict.reports {
+        for report in &comparison.reports {
             let hidden = report.ignored_columns.iter();
             for column in hidden.filter(|name| options.ignores(&report.source, name)) {
                 self.warn(&format!(
@@ -297,9 +298,9 @@ impl Cutover<'_> {
                 ));
             }
         }
-        verdict.notes.iter().for_each(|note| self.warn(&note.what));
-        verdict.outcome(Some(pipeline), scope.tables, self.arguments.strict)?;
-        self.say("verify", &format!("{} tables are equal", verdict.reports.len()))
+        comparison.notes.iter().for_each(|note| self.warn(&note.what));
+        comparison.outcome(Some(pipeline), scope.tables, self.arguments.strict)?;
+        self.say("verify", &format!("{} tables are equal", comparison.reports.len()))
     }
 }
 
