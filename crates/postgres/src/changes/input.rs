@@ -116,7 +116,7 @@ impl Input {
         self.reader.stop().await;
         let session = Session::connect(&self.settings.login).await?;
         let protocol = Protocol { is_streaming: false, ..self.protocol };
-        *self = Self::start(Arc::clone(&self.settings), session, protocol, (from, stored)).await?;
+        *self = Self::start(Arc::clone(&self.settings), session, protocol, from, stored).await?;
         Ok(())
     }
 
