@@ -78,6 +78,13 @@ class Constraints(Pipeline):
         self.copy()
         self.change("UPDATE z_parent SET seat = seat + 1 ORDER BY seat DESC; DELETE FROM a_child WHERE id = 1")
 
+    def test_obstacles_of_both_databases_are_reported_together(self) -> None:
+        table = "CREATE TABLE keyless (n int)"
+        self.prepare("postgres mysql", table, f"{table} ENGINE=MyISAM")
+        printed = self.catch_up(exit_code=3)
+        self.assertIn("keyless (MyISAM)", printed)
+        self.assertIn("REPLICA IDENTITY FULL", printed)
+
     def test_hidden_triggers_are_reported(self) -> None:
         table = "CREATE TABLE t (id int PRIMARY KEY, n int);"
         trigger = "CREATE TRIGGER moved BEFORE INSERT ON t FOR EACH ROW SET new.n = 0"

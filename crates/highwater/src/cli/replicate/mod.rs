@@ -223,7 +223,13 @@ impl Pipeline<'_> {
         ];
         stored[1].iter().for_each(|sink| self.target.keep_schema_of(sink));
         self.choose_evolution(api, &stored).await?;
-        let is_checked = self.check(api, &stored).await?;
+        let is_checked = match self.check(api, &stored).await {
+            Err(error) if error.code == checks::REJECTED => {
+                self.note_source_obstacles(api, stored[0].as_ref()).await;
+                return Err(error);
+            }
+            checked => checked?,
+        };
         if self.arguments.until_caught_up && !is_checked {
             self.connect_source().await?;
         }
@@ -289,6 +295,14 @@ impl Pipeline<'_> {
             std::future::pending().await
         };
         progress::show(api, format, names, self.arguments.detach, reaching, first_copy).await
+    }
+
+    /// Prints why the source is not ready, if it is not, so that one run reports the obstacles in
+    /// both databases. `stored` is the configuration of an existing source connector.
+    async fn note_source_obstacles(&mut self, api: &Api, stored: Option<&Value>) {
+        if let Err(error) = Box::pin(capture::checked_config(api, &mut self.plan, stored)).await {
+            output::note(&format!("warning  {}\nFor the source, {}\n", error.what, error.remedy));
+        }
     }
 
     /// Returns the `Schema` that copies types, indexes and other definitions to the target
