@@ -57,6 +57,6 @@ impl Clock {
         self.0.store(SLOW, Ordering::Relaxed);
         let found = timeout(limit, condition).await;
         self.0.store(NORMAL, Ordering::Relaxed);
-        found.expect("the condition holds before a longer timer expires")
+        found.unwrap_or_else(|_| panic!("the condition waited for a timer longer than {limit:?}"))
     }
 }
