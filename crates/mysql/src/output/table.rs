@@ -147,7 +147,13 @@ impl<'a> Shape<'a> {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let is_withheld = |name: &str| {
             let mut hidden = self.followed.hidden.iter();
-            hidden.any(|hidden| hidden.name == name && !hidden.suspected.is_empty())
+            // The release also forgets a rule that matched one of the column's former names.
+            hidden.any(|hidden| {
+                hidden.name == name
+                    && !hidden.suspected.is_empty()
+                    && hidden.matched.is_empty()
+                    && hidden.unlisted.is_empty()
+            })
         };
         let mut suspects =
             self.definition.visible().filter(|column| self.definition.is_suspect(column));

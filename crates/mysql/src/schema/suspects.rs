@@ -58,8 +58,13 @@ impl Definition {
     /// be a drop, a rename and an addition that leave all names in their places.
     pub(crate) fn doubting_types(self, prior: &Self, origin: &str) -> Self {
         self.doubting(prior, origin, |_, column, hidden| {
-            column.kind == hidden.kind
-                && prior.namesake(column).is_some_and(|earlier| earlier.kind != hidden.kind)
+            prior.namesake(column).is_some_and(|earlier| {
+                let is_like_hidden =
+                    |other: &Column| discriminant(&other.kind) == discriminant(&hidden.kind);
+                // The statement that renames a column can also change its length.
+                column.kind == hidden.kind && earlier.kind != hidden.kind
+                    || is_like_hidden(column) && !is_like_hidden(earlier)
+            })
         })
     }
 
@@ -137,6 +142,7 @@ mod tests {
             ("n INT, a TEXT, m INT, s TEXT, z INT", "a"),
             ("a TEXT, n TEXT, m INT, s TEXT, z INT", "n"),
             ("a TEXT, n INT, m INT, s TEXT, z TEXT", "z"),
+            ("a TEXT, n INT, m VARCHAR(40), s TEXT, z INT", "m"),
             // It follows another column.
             ("a TEXT, n INT, m INT, x TEXT, s TEXT, z INT", "a x"),
             ("a TEXT, n INT, s TEXT, z INT", "a"),
