@@ -161,6 +161,8 @@ class Forms(UrlTest):
             ("jdbc:postgresql://h/d?user=u&ssl=true&sslmode=prefer", "sslmode", "require"),
             ("postgres://u@h/d?ssl=false&sslmode=prefer&sslpassword=s3cret", "sslmode", "prefer"),
             ("mysql://u:s3cret@tcp(h:3307)/d?tls=true&foreign_key_checks=0", "ssl.mode", "verify_identity"),
+            ("mysql://u@h/d?ssl-mode=preferred&tls=true", "ssl.mode", "required"),
+            ('postgres://u@h/d?sslmode=require&ssl={"rejectUnauthorized":true}', "sslmode", "verify-full"),
             ("jdbc:mysql://h/d?user=u&useCursorFetch=true&dnsSrv=false&padCharsWithSpace=true", "user", "u"),
             ("mysql2://u@h/d?sslcapath=/etc/ssl/certs&schema_dump=false&default_auth=a", "ssl.mode", "verify_ca"),
             ('"Db": "Server=h;Port=1;Database=d;User Id=u;Password=s3cret;Ssl Mode=Require",', "dbname", "d"),

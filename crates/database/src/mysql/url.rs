@@ -60,7 +60,7 @@ pub(crate) fn resolve(
     url: &DatabaseUrl,
     client: Option<Client<'_>>,
 ) -> Result<ConnectionSettings, String> {
-    let (mut all, mut warnings) = (of_url(url)?, Vec::new());
+    let (mut all, mut warnings) = (of_url(url, client.is_some())?, Vec::new());
     if let Some(client) = client {
         add_client_defaults(&mut all, client, &mut warnings)?;
     } else if all.contains_key("option file") {
@@ -116,8 +116,8 @@ pub(crate) fn resolve(
 }
 
 /// Collects the host, user and other parts of a URL, and its query parameters, into one map. If a
-/// parameter is repeated, its last value is used.
-fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
+/// parameter is repeated, its last value is used. `is_pasted` is false for the stored URL of a sink.
+fn of_url(url: &DatabaseUrl, is_pasted: bool) -> Result<Parameters, String> {
     let DatabaseUrl { host, port, user, password, database, .. } = url;
     let parts = [
         ("host", host),
@@ -133,9 +133,10 @@ fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
             Some(_) if value.is_empty() => {}
             // Prisma's manual puts a socket's path in parentheses.
             Some("socket") => drop(all.insert("socket", value.trim_matches(['(', ')']).to_owned())),
-            // Go's driver verifies the server unless the value is skip-verify.
-            Some("ssl") if name == "tls" && flag(value) == Some(true) => {
-                all.insert("verify-identity", value.clone());
+            // Go's driver verifies the server unless the value is skip-verify. A stored URL does
+            // not, because sinks of version 0.2.0 use it with self-signed certificates.
+            Some("ssl") if is_pasted && name == "tls" && flag(value) == Some(true) => {
+                all.extend([("ssl", value.clone()), ("verify-identity", value.clone())]);
             }
             Some(setting) => drop(all.insert(setting, value.clone())),
             // Without a CA file or a verifying mode, the certificate is not verified.

@@ -108,12 +108,13 @@ pub(super) fn of_url(url: &DatabaseUrl) -> Result<Parameters, String> {
             _ => ignore(url, name)?,
         }
     }
-    // The switch `ssl` can tighten an optional mode, and never weakens a mode.
+    // The switch `ssl` can tighten a mode, and never weakens one.
     let explicit = normalized(all.get("sslmode").map_or("", String::as_str));
     let is_optional = explicit == "allow" || explicit == "prefer";
-    if let Some(mode) =
-        switch.filter(|mode| explicit.is_empty() || is_optional && *mode != "disable")
-    {
+    let is_stricter = |mode: &&str| {
+        is_optional && *mode != "disable" || explicit == "require" && *mode == "verify-full"
+    };
+    if let Some(mode) = switch.filter(|mode| explicit.is_empty() || is_stricter(mode)) {
         all.insert("sslmode", mode.to_owned());
     }
     Ok(all)

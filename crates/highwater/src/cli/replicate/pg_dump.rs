@@ -69,6 +69,10 @@ impl PgDump {
                     .args(FLAGS)
                     .args(excluded.iter().map(|name| format!("--exclude-table={name}")));
                 for (name, value) in &environment {
+                    // Before version 16, libpq ignores the variable, but rejects the parameter.
+                    if *name == "PGREQUIREAUTH" && !value.is_empty() {
+                        command.arg(format!("--dbname=require_auth={value}"));
+                    }
                     if value.is_empty() {
                         command.env_remove(name)
                     } else {
@@ -85,7 +89,7 @@ impl PgDump {
                     .split_whitespace()
                     .collect::<Vec<_>>()
                     .join(" ");
-                if !cause.contains("version mismatch") {
+                if !cause.contains("version mismatch") && !cause.contains("require_auth") {
                     break;
                 }
             }
