@@ -271,6 +271,15 @@ class EmptyTarget(ReplicateTest):
             self.assert_rejected(target, f"{use} INSERT INTO client (mail) VALUES ('new')", "(?i)duplicate")
             self.assert_rejected(target, f"{use} INSERT INTO sale (client) VALUES (99)", "foreign key")
 
+    def test_a_counter_outside_the_key_does_not_keep_its_dropped_unique_index(self) -> None:
+        source, target = (Schema.create(engine) for engine in ("postgres", "mysql"))
+        source.run("CREATE TABLE t (id int PRIMARY KEY, n serial UNIQUE); INSERT INTO t VALUES (1)")
+        self.start(source, target, FULL)
+        source.run("ALTER TABLE t DROP CONSTRAINT t_n_key; INSERT INTO t VALUES (2, 1)")
+        self.replicate(source, target, FULL)
+        self.assertEqual(target.run("SELECT count(*) FROM t WHERE n = 1"), "2")
+        self.assertIn("AUTO_INCREMENT,", shown(target, "t"))
+
     def test_kept_rows_hidden_columns_and_another_schema(self) -> None:
         source, target = self.databases("postgres", "postgres")
         flags = "--sink-set write.mode=soft_delete --sink-set 'table.name.format=copy.${source.table}'"

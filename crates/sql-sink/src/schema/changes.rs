@@ -309,7 +309,7 @@ impl Comparison<'_> {
                         false => old.clone(),
                     };
                     column.is_nullable |= new.is_nullable && !table.key.contains(&old.name);
-                    if is_mysql && column.is_nullable {
+                    if is_mysql && (column.is_nullable || self.loses_counter_index(old)) {
                         column.identity.clear();
                     }
                     changes.extend(editor.alter_column(old, &column));
@@ -330,6 +330,18 @@ impl Comparison<'_> {
         self.wanted
             .object(&object.key())
             .is_none_or(|new| *applied != new.definition && object.definition != new.definition)
+    }
+
+    /// Returns true if an index that MySQL may need for an auto-incrementing `column` is about to be
+    /// dropped. [`Self::columns`] restores the counter with a new index, if the source still has it.
+    fn loses_counter_index(&self, column: &Column) -> bool {
+        let table = self.editor.table;
+        let is_its_index = |object: &&Object| {
+            matches!(object.kind, ObjectKind::Index | ObjectKind::Unique)
+                && object.columns.first() == Some(&column.name)
+        };
+        table.key.first() != Some(&column.name)
+            && table.objects.iter().filter(is_its_index).any(|object| self.is_outdated(object))
     }
 
     /// Returns true if a generated column has the source's expression.

@@ -154,12 +154,22 @@ impl Applier {
         // A step that counts its rows first must see the results of all earlier steps.
         let parts: Vec<_> = steps.chunk_by(|_, next| !counts_copies(engine, next)).collect();
         let mut undo = vec![Statement::from(UNDO.to_owned()), RELEASE.to_owned().into()];
+        let mut undo_parts = Vec::new();
         if parts.len() > 1 {
             self.target.execute("SAVEPOINT parts").await?;
-            undo.push("ROLLBACK TO SAVEPOINT parts".to_owned().into());
+            let rollback = || Statement::from("ROLLBACK TO SAVEPOINT parts".to_owned());
+            undo.push(rollback());
+            undo_parts.push(rollback());
         }
         for part in parts {
-            let mut part = Plan { is_cleanup, must_find_rows, ..self.plan_steps(part).await? };
+            let planned = match self.plan_steps(part).await {
+                // The caller writes the entries again in smaller groups, so no part may remain.
+                Err(error) if error.retry == Retry::Never => {
+                    return self.target.run(&undo_parts).await.and(Err(error));
+                }
+                planned => planned?,
+            };
+            let mut part = Plan { is_cleanup, must_find_rows, ..planned };
             if part.statements.is_empty() {
                 continue;
             }
