@@ -68,7 +68,7 @@ impl Cutover<'_> {
             let grant = grant.replace('\\', "");
             let (privileges, object) = grant.split_once(" ON ").unwrap_or_default();
             (privileges.contains("TRIGGER") || privileges.contains("ALL PRIVILEGES"))
-                && (object.starts_with("*.*") || object.starts_with(&database))
+                && (object.starts_with("*.*") || object.starts_with(&format!("{database}.*")))
         };
         if !source.rows("SHOW GRANTS").await?.iter().flatten().any(shows_triggers) {
             let user = grantee(&mut source).await?;

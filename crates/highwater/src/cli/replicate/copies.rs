@@ -405,7 +405,9 @@ async fn written_tables(
         // The sink puts the database's name before the connector's name of a table.
         let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));
         let written = rows.iter().find_map(|row| match &row[..] {
-            [full, _, copy] if is_own(full) && !is_set_aside(copy) => Some((full, find(copy))),
+            [full, _, copy] if is_own(full) && (!is_set_aside(copy) || is_set_aside(&table)) => {
+                Some((full, find(copy)))
+            }
             _ => None,
         });
         // A copy that exists only under a placeholder name counts as missing.

@@ -252,9 +252,13 @@ impl Pipeline<'_> {
                 ),
             }
         }
-        if self.arguments.until_caught_up && !is_checked && schema::is_copied(&sink) {
-            refuse_resumption(&mut self.target.connect(STATEMENT_TIMEOUT).await?, &self.sink)
-                .await?;
+        if self.arguments.until_caught_up && !is_checked {
+            match self.target.connect(STATEMENT_TIMEOUT).await {
+                Ok(mut target) => refuse_resumption(&mut target, &self.sink).await?,
+                Err(error) if schema::is_copied(&sink) => return Err(error),
+                // Only the schema copy needs this command to have a login of its own.
+                Err(_) => {}
+            }
         }
         // Without a login of its own, this command leaves the schema to the sink.
         let schema =
