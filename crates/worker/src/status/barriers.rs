@@ -1,9 +1,9 @@
 //! Tracks the barriers requested of one source task. A barrier waits until the task has written all
 //! changes that were committed before the request.
 //!
-//! The state outlives a run of the task, so a restarted task resumes an unfinished barrier. The
-//! state is not stored. A caller whose ticket is unknown gets a new barrier, which covers the
-//! earlier one.
+//! The requests are kept in memory across task restarts, but are lost when the server restarts. A
+//! caller that presents an unknown ticket (request identifier) gets a new barrier. The new barrier
+//! is later, so it also waits for all changes of the lost request.
 
 use std::sync::Arc;
 

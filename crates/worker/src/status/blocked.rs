@@ -1,4 +1,5 @@
-//! The conditions that block a running task (rule U4).
+//! Detects conditions that keep a running task from making progress, such as a full log, so that
+//! its status can report them.
 
 use std::sync::atomic::Ordering;
 

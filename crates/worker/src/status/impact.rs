@@ -6,13 +6,17 @@ use crate::plugins::Plugin;
 /// paused or stalled connector.
 #[derive(Clone, Copy)]
 pub(crate) struct Impact {
-    /// The consequence of a failed task.
+    /// The text with which `highwater doctor` explains the effect of a failed task, such as
+    /// "nothing is captured until the error is fixed".
     pub(crate) failed: &'static str,
-    /// The consequence of a task that is being retried.
+    /// The text with which `highwater doctor` explains the effect of a retrying task, such as
+    /// "nothing is captured until a retry succeeds".
     pub(crate) retried: &'static str,
-    /// The consequence of a paused or stopped connector.
+    /// The text with which `highwater doctor` explains the risk of leaving a connector paused or
+    /// stopped, such as a full disk on the source.
     pub(crate) at_rest: &'static str,
-    /// The consequence of a stalled task.
+    /// The text with which `highwater doctor` explains what happens to the data while a task is
+    /// stalled.
     pub(crate) still: &'static str,
 }
 

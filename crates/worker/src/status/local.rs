@@ -1,5 +1,5 @@
-//! The status of a connector and its tasks: the state, and one sentence on whether it makes
-//! progress (rule U4).
+//! The status of a connector and its tasks. Each status has a state, such as RUNNING, and one
+//! sentence that says whether progress is being made.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -293,7 +293,7 @@ impl Status {
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
-    /// Returns the warnings about transforms that have no effect (rule U5).
+    /// Returns the warnings about configured transforms that have no effect on the task's records.
     pub(crate) fn transform_warnings(&self) -> BTreeSet<String> {
         self.transforms.iter().flat_map(|chain| chain.warnings()).collect()
     }
@@ -343,7 +343,8 @@ pub(crate) fn stale_json(tables: &[StaleTable]) -> Value {
     tables.iter().map(|stale| json!({ "table": stale.table, "reason": stale.reason })).collect()
 }
 
-/// Returns an error's `code`, `what`, `kept` and `do` as JSON (rule U3).
+/// Returns an error as a JSON object with the fields `code`, `what` (the problem), `kept` (the data
+/// that was not lost) and `do` (the remedy).
 pub(crate) fn error_json(error: &ConnectorError) -> Value {
     json!({
         "code": error.code,

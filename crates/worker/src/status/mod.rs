@@ -1,5 +1,6 @@
-//! The status of connectors and tasks, on this worker and on others. Uses `plugins`, `secrets` and
-//! `telemetry`.
+//! The status of connectors and tasks, on this worker and on other workers.
+//!
+//! Dependency rule: this module may import `plugins`, `secrets` and `telemetry`.
 
 mod barriers;
 mod blocked;

@@ -9,7 +9,7 @@ use super::state::{State, status_json};
 use super::trace::{self, TraceError};
 use crate::secrets::Redactor;
 
-/// Finding code for a paused or stopped connector.
+/// The code with which `highwater doctor` reports a paused or stopped connector.
 pub(crate) const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
 
 /// A status as it is stored in the status topic.
@@ -44,7 +44,8 @@ pub(crate) struct RemoteStatus {
     pub(crate) worker: Whereabouts,
 }
 
-/// Activity text for a remote status that has only a state.
+/// The status sentence shown for a connector or task on another worker when only its state is
+/// known.
 const KNOWN_THERE: &str = "Details are available from its worker";
 
 impl RemoteStatus {
@@ -73,7 +74,8 @@ impl RemoteStatus {
         Some(trace::headline(self.said.trace.as_deref()?))
     }
 
-    /// Returns one sentence with the error, or with the worker that has the details.
+    /// Returns a status sentence for a connector or task on another worker. The sentence gives the
+    /// error, or refers to that worker for details.
     pub(crate) fn activity(&self) -> String {
         let id = &self.said.worker_id;
         match (&self.worker, self.what()) {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-/// Kafka Connect's states.
+/// The state of a connector or task, as named in Kafka Connect's REST API.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum State {
     Unassigned,
@@ -10,7 +10,7 @@ pub(crate) enum State {
     Paused,
     Failed,
     Restarting,
-    /// Applies only to connectors, never to tasks.
+    /// The connector is stopped and has no tasks. A task never has this state.
     Stopped,
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// Maximum number of characters in a text taken from a trace.
 const LONGEST: usize = 1_000;
 
-/// An error (rule U3) parsed from a trace.
+/// A Highwater error, parsed from the `trace` text in another worker's status.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct TraceError {
     pub(crate) code: String,

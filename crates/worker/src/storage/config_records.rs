@@ -22,11 +22,12 @@ pub(crate) const LOGGER: &str = "logger-cluster-";
 /// Key prefix of the records that say how many tasks were fenced.
 pub(crate) const FENCING: &str = "tasks-fencing-";
 
-/// Upper limit on the task count read from a fencing record, because each task is fenced
-/// separately.
+/// Upper limit on the task count read from a `tasks-fencing-NAME` record. Each task is fenced
+/// separately, so a huge count would cause a huge number of requests.
 const MOST_TASKS: u64 = 10_000;
 
-/// The scope of a connector restart (KIP-745).
+/// The options of a connector restart request: whether to include the tasks, and whether to restart
+/// only failed instances (KIP-745).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Restart {
     pub(crate) tasks: bool,
@@ -69,7 +70,8 @@ pub(crate) fn put_connector(
     records
 }
 
-/// Returns the records that store a target state and the tasks for that state.
+/// Returns the configuration topic records that store a connector's target state, such as PAUSED,
+/// and its task configurations.
 pub(crate) fn put_target(
     topic: &str,
     name: &str,

@@ -192,7 +192,8 @@ impl ConfigState {
         }
     }
 
-    /// Applies records that were built for writing.
+    /// Updates this in-memory state with outgoing `records`, as if they had been read from the
+    /// configuration topic. Writes nothing to the topic.
     #[cfg(test)]
     pub(crate) fn apply_written(&mut self, records: &[OutgoingRecord]) {
         for record in records {

@@ -1,5 +1,7 @@
 //! Kafka clients, topic creation, and the configuration, offset and status topics in Kafka
-//! Connect's formats. Uses `plan`, `distributed` and the folders below them.
+//! Connect's formats.
+//!
+//! Dependency rule: this module may import `plan`, `distributed` and the modules in lower layers.
 
 mod active_topics;
 pub(crate) mod clients;

@@ -1,6 +1,9 @@
-//! Source offsets, in the format of Kafka Connect's `offset.storage.topic`: key
-//! `["NAME",{partition}]`, value `{offset}`. A tombstone resets the offset. The headers `hw.tail`
-//! and `hw.generation` are Highwater's, and are absent after a manual edit or from Kafka Connect.
+//! Stores source offsets in the format of Kafka Connect's `offset.storage.topic`.
+//!
+//! The key is `["NAME",{partition}]` and the value is `{offset}`. A tombstone resets the offset.
+//!
+//! Highwater tasks add the headers `hw.tail` and `hw.generation`. Records written by Kafka Connect
+//! or by a manual edit do not have these headers.
 
 use std::collections::BTreeMap;
 
@@ -141,8 +144,8 @@ pub(crate) fn key(connector: &str, partition: &SourcePartition) -> Bytes {
 
 /// Builds the record with which a running task stores its source offset.
 ///
-/// A task must store its generation id before it writes any record with that id (rule P4). If the
-/// task has no offset yet, the record's value is an empty map.
+/// A task must store its generation id before it writes any data record with that id, even if it
+/// has no offset yet. In that case the offset record's value is an empty map.
 pub(crate) fn task_record(
     topic: &str,
     key: &Bytes,
@@ -162,8 +165,10 @@ pub(crate) fn task_record(
     }
 }
 
-/// Builds the offset record for a change made by an operator. The record omits the `hw.tail` and
-/// `hw.generation` headers, so the task creates a new generation id when it next starts (rule P4).
+/// Builds the offset record for a change made by an operator.
+///
+/// The record omits the `hw.tail` and `hw.generation` headers, so the task creates a new generation
+/// id when it next starts. Consumers then do not drop replayed events as duplicates.
 pub(crate) fn edited_record(
     topic: &str,
     key: &Bytes,

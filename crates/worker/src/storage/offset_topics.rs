@@ -1,7 +1,8 @@
-//! The worker's offsets topic, and the separate offsets topics of individual connectors (KIP-618).
+//! The worker's offsets topic, and the separate offsets topics that individual connectors can
+//! configure (KIP-618).
 //!
-//! A connector with a separate topic resumes from the worker's topic until the separate one has its
-//! offset.
+//! If a connector's separate topic has no offset yet, the connector resumes from the offset in the
+//! worker's topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,8 +60,8 @@ impl OffsetTopics {
         topics
     }
 
-    /// Returns the newest record of one source partition, from the separate topic or else the
-    /// worker's.
+    /// Returns the newest offset record of one source partition. Looks in the connector's separate
+    /// offsets topic first, then in the worker's offsets topic.
     pub(crate) async fn find(
         &self,
         named: Option<&str>,
@@ -75,8 +76,8 @@ impl OffsetTopics {
         self.own.find(connector, partition).await
     }
 
-    /// Returns the newest record of each of a connector's partitions, from the separate topic or
-    /// else the worker's.
+    /// Returns the newest offset record of each of a connector's source partitions. The connector's
+    /// separate offsets topic takes precedence over the worker's offsets topic.
     pub(crate) async fn all(
         &self,
         named: Option<&str>,

@@ -1,7 +1,7 @@
 //! Reads a compacted state topic from the beginning, and then incrementally.
 //!
-//! Records after any open transaction cannot be read yet, even if they are committed. The reader
-//! waits for them, because it would otherwise mistake an older state for the newest.
+//! An open transaction hides all later records from the reader, even committed ones. The reader
+//! waits for the transaction to end, because it would otherwise return outdated state.
 
 use std::time::Duration;
 

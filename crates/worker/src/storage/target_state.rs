@@ -15,7 +15,7 @@ pub(crate) enum TargetState {
 }
 
 impl TargetState {
-    /// Parses the REST API's `initial_state`, ignoring case (KIP-980).
+    /// Parses the `initial_state` field of a REST request that creates a connector, ignoring case.
     pub(crate) fn from_initial(text: &str) -> Option<Self> {
         match text.to_ascii_uppercase().as_str() {
             "RUNNING" => Some(Self::Started),
@@ -46,8 +46,10 @@ impl TargetState {
         [Self::Started, Self::Paused, Self::Stopped].into_iter().find(|state| state.name() == text)
     }
 
-    /// Returns the record value. Workers from before KIP-875 do not know STOPPED, so the field
-    /// `state` says PAUSED instead.
+    /// Encodes the target state as the JSON value of a configuration topic record.
+    ///
+    /// The field `state.v2` has the real state. The field `state` has PAUSED in place of STOPPED,
+    /// because older Kafka Connect workers do not know STOPPED (added by KIP-875).
     pub(crate) fn value(self) -> Value {
         let old = if self == Self::Stopped { Self::Paused } else { self };
         json!({ "state": old.name(), "state.v2": self.name() })

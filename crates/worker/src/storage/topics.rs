@@ -1,5 +1,5 @@
 //! Creates the topics that a worker needs, and rejects existing topics whose settings would break a
-//! guarantee (rules L1 and R2).
+//! delivery guarantee.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use super::clients::log_error;
 use crate::config::{REQUEST_OVERHEAD, TopicSettings};
 use crate::plan::SourcePipeline;
 
-/// The embedded log's topic setting that determines when a write is durable (rule L1).
+/// Name of the embedded log's topic setting that determines when a write is durable.
 const FLUSH: &str = "highwater.flush";
 const DURABLE: &str = "durable";
-/// The embedded log's topic setting that names the topic's only writer (rule R2).
+/// Name of the embedded log's topic setting that identifies the only writer allowed on the topic.
 const OWNER: &str = "highwater.owner";
 
 /// Configuration of state topics. They are read in full at startup, and small segments let
@@ -97,11 +97,11 @@ async fn ensure_trail(
     check(admin, trail, Use::Trail).await
 }
 
-/// Creates a per-table topic, or validates it if it exists. Without `settings`, the topic must
-/// exist.
+/// Creates the topic for one source table, or validates the topic if it exists.
 ///
 /// # Errors
-/// As [`ensure_connector`], or `TOPIC_MISSING` if the topic had to exist.
+/// Returns `TOPIC_MISSING` if the topic does not exist and `settings` is `None`. Otherwise returns
+/// the same errors as [`ensure_connector`].
 pub(crate) async fn ensure_table(
     admin: &Admin,
     topic: &str,

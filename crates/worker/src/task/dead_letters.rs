@@ -1,5 +1,8 @@
-//! The dead-letter topic: records that a sink cannot handle and rows that a source cannot deliver,
-//! with headers that give the cause (KIP-298).
+//! The dead-letter topic, which receives records that a sink cannot handle and rows that a source
+//! cannot deliver.
+//!
+//! Headers give the cause of each failure, in the format of Kafka Connect's dead letter queue
+//! (KIP-298).
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -12,7 +15,8 @@ use highwater_kafka::{NewTopic, OutgoingRecord, Writer};
 use crate::config::{DEAD_LETTER_REPLICAS, DeadLetterSettings, ProducerSettings, Stage};
 use crate::storage::{Cluster, log_error, topics};
 
-/// Bytes that a dead letter's headers may add to its record.
+/// Number of bytes reserved for the error headers that are added when a record is written to the
+/// dead-letter topic.
 pub(crate) const LETTER_HEADERS: usize = 64 << 10;
 
 /// The cause of a dead letter, and the task that produced it.
@@ -62,7 +66,8 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Builds the dead letter of a source's record, which has no partition or offset yet.
+    /// Builds the record to write to the dead-letter topic for a failed source record. Unlike a
+    /// sink's record, a source record has no Kafka partition or offset yet.
     pub(crate) fn letter_of(
         &self,
         mut record: OutgoingRecord,
@@ -120,7 +125,8 @@ fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) 
     }
 }
 
-/// Returns the context headers. All values are text, including numbers.
+/// Returns the `__connect.errors.*` headers that describe why a record failed. All values are text,
+/// including numbers.
 fn context(
     origin: Vec<(&'static str, String)>,
     cause: &Cause<'_>,

@@ -107,10 +107,11 @@ impl Fences {
         journal.write(vec![put_fencing(&self.topic, connector, tasks)]).await
     }
 
-    /// Fences the producers of all tasks in the connector's last fencing record.
+    /// Fences the producers of a connector's tasks, so that they can no longer write. The number of
+    /// tasks comes from the latest `tasks-fencing-NAME` record.
     ///
     /// # Errors
-    /// The log fails.
+    /// Fails if a Kafka request fails.
     pub(crate) async fn fence(&self, connector: &str, admin: &Admin) -> Result<(), KafkaError> {
         let tasks = self.configs.borrow().fenced().get(connector).copied().unwrap_or(0);
         let id = |task| transactional_id(&self.group, connector, task);

@@ -1,5 +1,7 @@
-//! Runs one task: `runner` starts, retries and drains it, and `source` and `sink` hold the poll
-//! loops. Uses `storage` and the folders below it.
+//! Runs one task. `runner` starts, retries and drains the task. `source` and `sink` contain the
+//! poll loops.
+//!
+//! Dependency rule: this module may import `storage` and the modules in lower layers.
 
 mod dead_letters;
 mod fencing;

@@ -37,7 +37,8 @@ pub(crate) enum TaskCommand {
     Leave,
 }
 
-/// Time beyond the drain timeout after which a stopping task is aborted.
+/// Extra time that a stopping task gets after its drain timeout has expired. The task is then
+/// aborted.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Minimum time that a restarted source task must run before a repeat of the same error counts as a
@@ -202,7 +203,8 @@ impl Runner {
         }
     }
 
-    /// Runs the task once. After a failure, waits for the backoff or for an operator.
+    /// Starts the task and runs it until it ends. If the task fails, waits for the retry delay or
+    /// for an operator's command before returning.
     async fn run_once(&mut self, plan: &TaskPlan) {
         self.version = Some(plan.version());
         self.meter.is_sink.store(plan.source().is_none(), Ordering::Relaxed);
@@ -362,8 +364,8 @@ impl Runner {
         }
     }
 
-    /// Waits until a failed task is to be run again. As in Kafka Connect, a pause leaves it FAILED
-    /// with its error visible.
+    /// Keeps a failed task in the state FAILED until it must run again. As in Kafka Connect,
+    /// pausing the task does not change that state or hide the error.
     async fn stay_failed(&mut self, plan: &TaskPlan) {
         loop {
             self.idle(plan.source().cloned()).await;
@@ -471,7 +473,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
     }
 }
 
-/// Returns the activity text of a failed connector or task.
+/// Returns the status sentence that describes a connector or task that failed with `error`.
 pub(crate) fn failed(error: &ConnectorError) -> String {
     format!("Failed: {}", error.what)
 }

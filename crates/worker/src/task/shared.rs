@@ -18,7 +18,8 @@ use crate::status::{State, Status};
 use crate::storage::{ActiveTopics, Cluster, OffsetTopics, StatusAuthor, StoredStatuses};
 use crate::telemetry::MeterRegistry;
 
-/// Timeout for writing a status. This worker still serves the status if the write fails.
+/// Timeout for a write to the status topic. If the write fails, this worker still reports the
+/// status from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A channel that tells a task to stop. `Some(deadline)` means: stop at the end of the current
@@ -48,10 +49,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Removes the members that a crash of this server left in a sink's consumer group. Those
-    /// members would delay the sink until their sessions time out.
+    /// Removes stale members, left by a crash of this server, from a sink's consumer group. They
+    /// would delay the sink until their sessions time out.
     ///
-    /// Does nothing in a group of workers, because the members may belong to another live worker.
+    /// Does nothing if several workers share the connectors, because the members may then belong to
+    /// another live worker.
     pub(crate) async fn remove_dead_members(&self, group: &str) {
         let mut cleared = self.cleared_groups.lock().await;
         if self.worker.sharing.is_none()

@@ -87,7 +87,8 @@ impl SinkBatch {
         self.not_before = Some(Instant::now() + pause);
     }
 
-    /// Drops the records of a partition, which is read again from another offset.
+    /// Drops the waiting records of `partition`. Called when the partition will be read again from
+    /// another offset.
     pub(crate) fn forget(&mut self, partition: &TopicPartition) {
         self.records.retain(|record| record.original.from != *partition);
         self.raw.retain(|record| record.from != *partition);

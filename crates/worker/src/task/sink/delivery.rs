@@ -55,8 +55,8 @@ impl RunningSink {
         }
     }
 
-    /// Runs [`Self::prepare`] until the task is told to stop, because a schema registry can be
-    /// slow.
+    /// Converts the waiting records with [`Self::prepare`], but returns early if the task is told
+    /// to stop. A slow schema registry therefore cannot delay the stop.
     pub(crate) async fn prepare_or_stop(&mut self) -> Result<(), ConnectorError> {
         let mut stop = self.stop.clone();
         tokio::select! {

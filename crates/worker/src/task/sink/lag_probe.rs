@@ -1,5 +1,7 @@
-//! Measures a sink's lag from its committed offsets while its poll loop cannot: the task is starting,
-//! is retried, has failed, or hangs in a call. Those are the times when the lag matters most.
+//! Measures a sink's lag from its committed offsets when the sink's poll loop cannot measure it.
+//!
+//! This is the case while the task is starting, is waiting for a retry, has failed, or hangs in a
+//! call.
 
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
 /// probe needs.
 const FETCH_BYTES: u32 = 16 << 10;
 
-/// The records after a group's committed offsets.
+/// A summary of the records that follow a consumer group's committed offsets.
 #[derive(Default)]
 struct Backlog {
     records: i64,

@@ -1,5 +1,9 @@
-//! A sink task. `poll_loop` consumes, `delivery` passes records to the sink, `offset_tracker` decides
-//! what can be committed, and `progress` measures the lag. Uses neither `source` nor `runner`.
+//! Runs a sink task.
+//!
+//! `poll_loop` consumes records, and `delivery` passes them to the sink. `offset_tracker` decides
+//! which offsets can be committed. `progress` measures the lag.
+//!
+//! Dependency rule: this module must not import `source` or `runner`.
 
 mod batch;
 mod context;

@@ -1,5 +1,5 @@
-//! The loop of a running sink task: consume, deliver, ask what is durable, and commit the group's
-//! offsets.
+//! The loop of a running sink task. It consumes records, delivers them to the sink, and commits the
+//! offsets that the sink reports as durable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(crate) struct RunningSink {
     /// increases, the sink is not reported as stalled.
     pub(super) steps: u64,
     pub(super) skips: SkipCount,
-    /// Whether this run has received a record.
+    /// Whether the task has received a record since it last started.
     pub(super) has_read: bool,
 }
 
@@ -223,8 +223,8 @@ impl RunningSink {
         self.context.tracker().close(&partitions);
     }
 
-    /// Handles a reset after an out-of-range offset. A move forward skips records that retention
-    /// deleted, and a move back delivers records again.
+    /// Handles the consumer's jump from the out-of-range offset `from` to the offset `to`. A jump
+    /// forward skips records that retention deleted. A jump back delivers records again.
     fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) {
         tracing::error!(%partition, from, to, "the offset is out of range; reading resumes at another offset");
         self.context.meter.moved(partition, from, to);
@@ -301,8 +301,8 @@ impl RunningSink {
         Ok(())
     }
 
-    /// Commits the offsets that a failed sink reported as durable earlier, without calling it
-    /// again.
+    /// After the sink has failed, commits the offsets that it had already reported as durable. Does
+    /// not ask the failed sink for newer offsets.
     async fn keep_what_is_durable(&mut self, error: &ConnectorError) {
         if !matches!(timeout(LAST_STORE_TIMEOUT, self.commit()).await, Ok(Ok(()))) {
             tracing::warn!(code = error.code, "a failed task could not store its last offsets");

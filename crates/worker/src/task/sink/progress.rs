@@ -1,4 +1,5 @@
-//! Derives a running sink's rate, lag and stall times from what its target has confirmed (rule U7).
+//! Computes a running sink's rate, lag and stall times. A record counts as delivered only when the
+//! target system has confirmed it.
 
 use std::sync::atomic::Ordering;
 
@@ -7,7 +8,8 @@ use jiff::Timestamp;
 
 use super::poll_loop::RunningSink;
 
-/// Counters that distinguish written records from skipped ones, because a sink confirms both.
+/// Counters for telling whether a sink really wrote records to its target. The sink's confirmations
+/// alone do not show this, because they include skipped records.
 #[derive(Debug)]
 pub(super) struct SkipCount {
     /// The total number of records that the task had skipped at the previous call of `has_written`.
@@ -17,7 +19,8 @@ pub(super) struct SkipCount {
 }
 
 impl SkipCount {
-    /// Starts the count of a run, after earlier runs of the task have skipped `seen` records.
+    /// Creates the counters for a task that is starting. `seen` is the number of records that the
+    /// task skipped before this start.
     pub(super) const fn after(seen: u64) -> Self {
         Self { seen, unconfirmed: 0 }
     }
@@ -86,7 +89,8 @@ impl RunningSink {
         wait.stuck_since.set(self.unconfirmed.stuck_since().filter(|_| is_failing));
     }
 
-    /// Updates the lag. While the task has no assignment, `lag_probe` does that instead.
+    /// Updates the sink's lag metrics. Does nothing while the consumer has no assigned partitions;
+    /// the `lag_probe` module measures the lag then.
     pub(super) fn measure(&self) {
         let Some(unread) = self.consumer.lag() else { return };
         let (meter, now) = (&self.context.meter, Timestamp::now().as_millisecond());

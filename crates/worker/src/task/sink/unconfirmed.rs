@@ -1,4 +1,5 @@
-//! The records that a sink has accepted and its target has not confirmed (rule U7). No I/O.
+//! Tracks the records that a sink has accepted but its target system has not yet confirmed as
+//! written. Performs no I/O.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -47,7 +48,8 @@ struct Partition {
     stuck_since: i64,
 }
 
-/// The unconfirmed records of one run of a sink task. Times are Unix milliseconds.
+/// The records that a sink task has accepted but its target system has not yet confirmed as
+/// written. Times are Unix milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
     partitions: BTreeMap<TopicPartition, Partition>,
@@ -77,7 +79,8 @@ impl Unconfirmed {
         partition.spans.push_back(span);
     }
 
-    /// Applies the sink's progress, and returns the amount that is newly confirmed.
+    /// Removes the records that `progress` reports as confirmed by the target system, and returns
+    /// their count and size.
     pub(super) fn confirm(&mut self, progress: &SinkProgress, now: i64) -> Amount {
         let (before, mut amount) = (self.len(), Amount::default());
         for (name, offset) in &progress.confirmed {
@@ -123,7 +126,8 @@ impl Unconfirmed {
         self.partitions.values().filter_map(|it| Some(it.spans.front()?.timestamp)).min()
     }
 
-    /// Returns the time since which some partition has been waiting for the same record.
+    /// Returns the time at which the longest current wait began. A partition waits for as long as
+    /// its oldest unconfirmed record does not change.
     pub(super) fn stuck_since(&self) -> Option<i64> {
         self.partitions.values().filter(|it| !it.spans.is_empty()).map(|it| it.stuck_since).min()
     }

@@ -1,4 +1,5 @@
-//! Passes barrier requests to a source task, and answers them once its records are in the log.
+//! Handles barrier requests, with which a caller waits until a source task has written all changes
+//! committed so far to the log.
 
 use highwater_connector::ConnectorError;
 

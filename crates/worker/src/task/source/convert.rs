@@ -1,4 +1,5 @@
-//! Transforms and converts a source's Connect values, and skips or retries those that fail.
+//! Applies transforms and converters to a source's records, and skips or retries the records that
+//! fail.
 
 use std::sync::Arc;
 use std::time::Duration;

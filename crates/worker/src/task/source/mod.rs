@@ -1,5 +1,9 @@
-//! A source task. `startup` reads the stored offset, `poll_loop` polls the source, `record_writer`
-//! sends records, and `offset_tracker` decides what can be stored. Uses neither `sink` nor `runner`.
+//! Runs a source task.
+//!
+//! `startup` reads the stored offset, `poll_loop` polls the source, and `record_writer` sends the
+//! records. `offset_tracker` decides which source offset can be stored.
+//!
+//! Dependency rule: this module must not import `sink` or `runner`.
 
 mod barrier;
 mod convert;

@@ -1,7 +1,7 @@
 //! Tracks sent and acknowledged records, and decides which offset may be stored and which position
 //! the source may be told.
 //!
-//! This is a pure state machine for rules P1 and P2. For any order of inputs, it guarantees:
+//! This is a state machine that performs no I/O. For any order of inputs, it guarantees:
 //! - An offset to store is never beyond the acknowledged prefix of the sent records.
 //! - A position is returned for `committed` only after its offset record was acknowledged.
 //! - After a failure nothing more is returned, because the outcome of the records in flight is
@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 use highwater_connector::{Hw, Position, RecordId, SourceOffset, Tail, TailEntry};
 use highwater_kafka::Acknowledgement;
 
-/// Minimum time between offset writes when the source advances without producing records (rule P1).
+/// Minimum time between offset writes when the source advances without producing records.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum size in bytes of the `hw.tail` header, which lists the last record written to each
-/// partition. The limit keeps an offset record under 4 kB (rule P9).
+/// partition. The limit keeps an offset record under 4 kB.
 const TAIL_BYTES: usize = 3_000;
 
 /// A record that was sent and is not acknowledged yet.
@@ -43,12 +43,13 @@ struct Touched {
     id: Option<RecordId>,
 }
 
-/// An offset record to write.
+/// The contents of a record that is about to be written to the offsets topic.
 #[derive(Debug)]
 pub(crate) struct Pending {
-    /// The record's value.
+    /// The source offset to store, which becomes the value of the offset record.
     pub(crate) offset: SourceOffset,
-    /// The record's `hw.tail` header.
+    /// The last record written to each partition. The list is stored in the offset record's
+    /// `hw.tail` header.
     pub(crate) tail: Tail,
 }
 
@@ -99,13 +100,14 @@ pub(crate) struct OffsetTracker {
     /// The topic partition of the newest acknowledged record. It is cached to avoid a map lookup,
     /// because consecutive records usually share a partition.
     newest: Option<Touched>,
-    /// The other partitions that were written since the last offset record.
+    /// The last record of each partition written since the previous offset record, by topic and
+    /// partition. The most recently written partition is kept in `newest`.
     touched: HashMap<(Arc<str>, i32), Touched>,
     /// The topic whose entry is always kept when the `hw.tail` header (the last record of each
     /// partition) is truncated to its size limit.
     pinned: Option<String>,
-    /// The end offset of the `pinned` topic, counting only records whose source offset has been
-    /// stored or is being stored.
+    /// The Kafka offset just after the last record in the source's change topic (`pinned`). It is
+    /// updated only when the tracker begins to store a source offset.
     pinned_end: Option<i64>,
     /// The `hw.tail` header (the last record of each partition) of the newest offset record. It is
     /// reused if the next offset is stored without new records.
@@ -117,7 +119,8 @@ pub(crate) struct OffsetTracker {
 }
 
 impl OffsetTracker {
-    /// Creates a tracker for a run that starts from an offset record with this `tail`.
+    /// Creates a tracker for a starting task. `tail` is the `hw.tail` header (the last record of
+    /// each partition) of the stored offset record.
     pub(crate) fn new(cover: Cover, tail: Tail, now: Instant) -> Self {
         Self {
             cover,
@@ -141,8 +144,8 @@ impl OffsetTracker {
         self.pinned = Some(topic.to_owned());
     }
 
-    /// Returns the end offset of the topic set with [`Self::pin`], counting only records whose
-    /// source offset has been stored or is being stored.
+    /// Returns the Kafka offset just after the last record in the topic passed to [`Self::pin`].
+    /// The value is updated only when the tracker begins to store a source offset.
     pub(crate) const fn pinned_end(&self) -> Option<i64> {
         self.pinned_end
     }
@@ -234,7 +237,8 @@ impl OffsetTracker {
         self.idle.is_some() && self.in_flight.is_empty()
     }
 
-    /// Returns true if acknowledged records are waiting for an offset record.
+    /// Returns true if the log has acknowledged records whose source offset has not been stored
+    /// yet.
     pub(crate) fn is_waiting(&self) -> bool {
         self.safe.is_some()
     }
@@ -306,7 +310,8 @@ impl OffsetTracker {
     }
 }
 
-/// Drops the oldest entries that exceed [`TAIL_BYTES`], except those of the pinned topic.
+/// Drops the oldest entries of `tail` to fit it into [`TAIL_BYTES`]. Entries of the topic `pinned`
+/// are always kept.
 fn shorten(tail: &mut Tail, pinned: Option<&str>) {
     let is_pinned = |entry: &TailEntry| Some(entry.topic.as_str()) == pinned;
     let size = |entry: &TailEntry| serde_json::to_vec(entry).map_or(0, |json| json.len() + 1);

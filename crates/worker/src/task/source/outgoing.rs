@@ -83,8 +83,8 @@ pub(crate) fn size_of(record: &OutgoingRecord) -> usize {
     bytes(&record.key) + bytes(&record.value) + headers
 }
 
-/// Returns the error for an oversized record. It names the table or position, the key, the size and
-/// both limits (rule R5).
+/// Returns the error for an oversized record. The message names the record's table or position, its
+/// key and its size. It also gives the size limits of the connector and of the topic.
 pub(crate) fn too_large(
     record: &OutgoingRecord,
     size: usize,
@@ -118,7 +118,7 @@ pub(crate) fn too_large(
     )
 }
 
-/// Returns the error for a keyless record, which a compacted topic rejects (rule R2).
+/// Returns the error for a record that has no key and so cannot be written to a compacted topic.
 pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> ConnectorError {
     let topic = &record.topic;
     ConnectorError::stop(
@@ -135,8 +135,8 @@ pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> C
     )
 }
 
-/// Describes a record for an error: by the table in its envelope (rule R1), or else by its source
-/// offset.
+/// Describes a record for an error message. Uses the table name in the change event if there is
+/// one, and otherwise the source offset.
 fn subject(record: &OutgoingRecord, position: &dyn Position) -> String {
     match table_of(record) {
         Some(table) => format!("a row of table {table}"),

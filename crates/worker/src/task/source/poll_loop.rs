@@ -74,7 +74,8 @@ impl Running {
         self.trouble.clone().unwrap_or_else(|| self.task.activity())
     }
 
-    /// Returns the source's facts, and the number of skipped rows if there are any.
+    /// Returns the named values that the source reports for the task's status. Adds the number of
+    /// skipped rows if there are any.
     pub(crate) fn facts(&self) -> Vec<Fact> {
         let (mut facts, skipped) = (self.task.facts(), self.meter.skipped.get());
         let name = shell_word(&self.name);
@@ -182,8 +183,10 @@ impl Running {
         Ok(())
     }
 
-    /// Transforms, converts and sends a record, or skips it. Returns the writer's lock, or `None`
-    /// if the task must stop first.
+    /// Transforms, converts and sends a record, or skips it.
+    ///
+    /// Takes the mutex guard of the record writer, and returns a guard for sending the next record.
+    /// Returns `None` if the task must stop before the record is sent.
     async fn send_values(
         &mut self,
         record: ValueRecord,
@@ -208,10 +211,13 @@ impl Running {
         Ok(Some(writer))
     }
 
-    /// Transforms, converts and sends a database source's change record. The record keeps its own
-    /// headers. A row that fails to convert may be skipped.
+    /// Transforms, converts and sends a database source's change record. A row that fails to
+    /// convert may be skipped.
     ///
-    /// Returns the writer's lock, or `None` if the task must stop first.
+    /// Headers that the source set bypass the transforms and are added to the result.
+    ///
+    /// Takes the mutex guard of the record writer, and returns a guard for sending the next record.
+    /// Returns `None` if the task must stop before the record is sent.
     async fn send_change(
         &mut self,
         mut record: SourceRecord,
@@ -311,7 +317,8 @@ impl Running {
         }
     }
 
-    /// Returns the converter, or an error if the source did not declare that it yields values.
+    /// Returns the converter for the source's records. Fails if the source did not declare that its
+    /// records need conversion.
     fn values(&self) -> Result<&SourceConverter, ConnectorError> {
         self.values.as_ref().ok_or_else(|| {
             let what = "the source produced structured values without declaring that it does";
@@ -343,8 +350,8 @@ impl Running {
         Ok(())
     }
 
-    /// Waits for the records in flight and stores their offset, so that a drained stop delivers
-    /// nothing twice.
+    /// Waits until all sent records are acknowledged, then stores their source offset. After a
+    /// clean stop, the next start therefore sends no duplicates.
     async fn finish(&mut self) -> Result<(), ConnectorError> {
         let position = {
             let mut writer = self.writer.lock().await;

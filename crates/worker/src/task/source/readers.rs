@@ -1,5 +1,5 @@
-//! A task that reads several partitions of its source (ADR 15). Each partition has its own poll
-//! loop and record writer. They stop together and report one status.
+//! Runs a task that reads several source partitions. Each partition has its own poll loop and
+//! record writer. The loops stop together and report one status.
 
 use std::sync::Arc;
 use std::time::Duration;

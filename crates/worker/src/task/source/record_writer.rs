@@ -1,4 +1,5 @@
-//! Sends records and stores the offsets that cover them: the I/O around the offset tracker.
+//! Writes a source task's records and source offsets to Kafka. The `offset_tracker` module decides
+//! which offset is safe to write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +54,7 @@ pub(crate) struct RecordWriter {
     /// Records acknowledged since the last `take_acknowledged`.
     acknowledged: u64,
     stored: Option<SourceOffset>,
-    /// The number of offsets that this run has stored.
+    /// The number of source offsets stored since the task last started.
     pub(super) stores: u64,
     stall: StallDetector,
     meter: Arc<TaskMetrics>,
@@ -113,12 +114,12 @@ impl RecordWriter {
         self
     }
 
-    /// Sends a record. A table description reaches the log after all earlier records, and before any
-    /// later one (rule R4).
+    /// Sends a record to the log. A record that describes a table's schema is written after all
+    /// earlier records and before any later record.
     ///
     /// # Errors
-    /// `RECORD_TOO_LARGE` (rule R5), `RECORD_WITHOUT_KEY` (rule R2), an unusable topic, or the
-    /// log's error.
+    /// Returns `RECORD_TOO_LARGE` or `RECORD_WITHOUT_KEY` if the topic cannot accept the record.
+    /// Also fails if the topic is unusable or the write fails.
     pub(crate) async fn accept(&mut self, record: SourceRecord) -> Result<(), ConnectorError> {
         let kind = record.kind;
         let (outgoing, hw, position) = self.headers.prepare(record);
@@ -198,10 +199,11 @@ impl RecordWriter {
         }
     }
 
-    /// Sends a record. Its `position` can be stored once it is acknowledged.
+    /// Sends a record to the log. The source `position` can be stored once the log acknowledges the
+    /// record.
     ///
     /// # Errors
-    /// As [`Self::accept`].
+    /// Returns the same errors as [`Self::accept`].
     pub(crate) async fn send(
         &mut self,
         outgoing: OutgoingRecord,
@@ -431,8 +433,8 @@ impl RecordWriter {
         }
     }
 
-    /// Creates a new generation id and stores it with `offset`. Later offsets are stored with the
-    /// same id (rule P4).
+    /// Creates a new generation id and stores it with `offset` and with all later offsets.
+    /// Consumers detect duplicate events only among records that have the same generation id.
     pub(crate) async fn start_generation(
         &mut self,
         offset: SourceOffset,
@@ -476,8 +478,8 @@ impl RecordWriter {
         matches!(&self.contract, Contract::ExactlyOnce(boundaries) if boundaries.is_open())
     }
 
-    /// Returns the end offset of the source's change topic, counting only records whose source
-    /// offset this writer has stored or is storing.
+    /// Returns the Kafka offset just after the last record in the source's change topic. The value
+    /// is updated only when this writer begins to store a source offset.
     pub(crate) const fn trail_end(&self) -> Option<i64> {
         self.tracker.pinned_end()
     }
@@ -487,7 +489,7 @@ impl RecordWriter {
         self.stall.clone()
     }
 
-    /// Returns the newest offset that this run has stored.
+    /// Returns the newest source offset stored since the task last started.
     pub(crate) const fn stored(&self) -> Option<&SourceOffset> {
         self.stored.as_ref()
     }

@@ -1,5 +1,5 @@
-//! Passes over rows that cannot be delivered, under `errors.tolerance=all` or because an operator
-//! has listed them (rule R5).
+//! Skips rows that cannot be delivered, if `errors.tolerance=all` is set or an operator has put the
+//! rows on the skip list.
 
 use std::sync::Arc;
 
@@ -21,10 +21,11 @@ use crate::task::dead_letters::{Cause, DeadLetters, LETTER_HEADERS};
 use crate::task::topics;
 use crate::telemetry::TaskMetrics;
 
-/// The status fact that counts skipped rows.
+/// Name of the value in a task's status that counts skipped rows.
 pub(crate) const SKIPPED_ROWS: &str = "skipped_rows";
 
-/// The header that names the parts which an oversized dead letter omits.
+/// Name of the header that lists the parts (key or value) removed from a dead letter to make it fit
+/// the size limit.
 const OMITTED_HEADER: &str = "hw.omitted";
 
 /// Name of the source setting with which an operator can skip TRUNCATE events.

@@ -1,4 +1,5 @@
-//! Decides the offset and generation with which a run starts (rule P4). Performs no I/O.
+//! Decides the source offset and generation id with which a task starts. Consumers detect duplicate
+//! events only among records with the same generation id. Performs no I/O.
 
 use highwater_connector::{Generation, GenerationMark, SourceOffset};
 
@@ -16,12 +17,13 @@ pub(crate) struct Known {
     pub(crate) may_hold_more: bool,
 }
 
-/// The offset and generation with which a run starts.
+/// The source offset at which a task starts, and the generation id that its records carry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct StartPosition {
     /// The offset to start at.
     pub(crate) offset: Option<SourceOffset>,
-    /// The generation that every record and offset record of the run carries.
+    /// The generation id that the task writes into every data record and offset record, with the
+    /// fingerprint of the configuration.
     pub(crate) mark: GenerationMark,
     /// Whether the generation id in `mark` must be written to the offsets topic before the task
     /// sends its first record.

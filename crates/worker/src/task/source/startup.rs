@@ -91,7 +91,8 @@ fn nothing_stored(pipeline: &SourcePipeline) -> StoredOffset {
     }
 }
 
-/// Rejects an unreadable offset record. Treating it as absent would make the source start over.
+/// Returns an error if the stored offset record is unreadable. Treating the record as absent would
+/// make the source start from the beginning.
 fn undamaged(
     pipeline: &SourcePipeline,
     stored: StoredOffset,

@@ -1,5 +1,5 @@
-//! Checks that the log has not lost records that were written before the source offset was stored
-//! (rule P2).
+//! Checks that the log has not lost records that were written before the source offset was stored.
+//! Resuming from that offset would skip the lost changes.
 
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{ConnectorError, ErrorKind, Routing, Tail, TailEntry, start_over_remedy};

@@ -106,7 +106,7 @@ enum Step {
     Bury,
     /// The oldest dead letter in flight is acknowledged.
     Acknowledge,
-    /// The sink makes this many of its oldest records durable and reports it.
+    /// The sink makes this number of its oldest records durable, and reports them as durable.
     Harden(usize),
     Commit,
     Rewind(i64),
