@@ -28,8 +28,8 @@ pub(super) struct Created {
     pub(super) generated: BTreeMap<String, Expression>,
 }
 
-/// The expression of a generated column, as printed by the source's catalog and by the target's.
-/// The two texts can differ.
+/// The expression of a generated column, as the source's catalog prints it and as the target's
+/// catalog prints it. The two texts can differ.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Expression {
     pub(super) source: String,
@@ -52,8 +52,8 @@ pub(super) struct Change {
     /// reported if the statement fails.
     pub(super) kind: String,
     pub(super) name: String,
-    /// The statement's beginning, `ALTER TABLE NAME `, if `text` is a clause that can be combined
-    /// with others.
+    /// The prefix `ALTER TABLE NAME `. It is set if `text` is a clause that can share one statement
+    /// with other clauses.
     pub(super) start: String,
     pub(super) text: String,
     pub(super) effect: Option<Effect>,
@@ -324,7 +324,8 @@ impl Comparison<'_> {
         changes
     }
 
-    /// Returns true if Highwater created an object that the source has since dropped or changed.
+    /// Returns true if Highwater created this index or constraint in the target, and the source has
+    /// since dropped or changed it.
     fn is_outdated(&self, object: &Object) -> bool {
         let Some(applied) = self.created.objects.get(&object.key()) else { return false };
         self.wanted
@@ -401,8 +402,11 @@ impl Comparison<'_> {
         changes
     }
 
-    /// Returns the indexes that MySQL must create in the statement that makes a column
-    /// auto-incrementing: the one that begins with the column and, to keep their order, those before it.
+    /// Returns the missing indexes to create in the statement that makes a MySQL column
+    /// `AUTO_INCREMENT`.
+    ///
+    /// MySQL requires an index that begins with that column. The missing indexes that precede this
+    /// index are returned too, so that the indexes keep their order.
     fn counter_indexes(&self) -> Vec<&Object> {
         let Editor { target, table } = self.editor;
         let is_new_counter = |new: &&Column| {

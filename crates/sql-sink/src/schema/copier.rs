@@ -62,8 +62,8 @@ pub struct Selection {
     pub tables: Vec<SourceTable>,
     /// Whether the source connector excludes or masks columns, or overrides a table's key.
     pub has_column_rules: bool,
-    /// The output of `pg_dump --schema-only` for the source. Set if all objects in the dump are to
-    /// be created in the target.
+    /// The output of `pg_dump --schema-only` for the source. It is set only if the target is to get
+    /// all objects in the dump.
     pub dump: Option<String>,
 }
 
@@ -76,7 +76,8 @@ pub struct Preview {
     pub omissions: Vec<Omission>,
 }
 
-/// Creates the schema of one pipeline's target.
+/// Creates the source's tables, indexes and other objects in the target database of one replication
+/// pipeline.
 pub struct Copier {
     settings: Settings,
     topic: String,
@@ -219,7 +220,8 @@ impl Copier {
         })
     }
 
-    /// Returns the names of the dump's routines and views that the target has with another definition.
+    /// Returns the names of the routines and views from `pg_dump` that already exist in the target
+    /// with a different definition.
     async fn own_definitions(&self, entries: &[Entry]) -> Result<BTreeSet<String>> {
         let names: BTreeSet<_> = entries.iter().filter_map(Entry::replaceable_name).collect();
         let mut target = read_only(&self.settings.address, "target").await?;
@@ -233,10 +235,13 @@ impl Copier {
         Ok(rows.into_iter().filter_map(|row| row.into_iter().next()).collect())
     }
 
-    /// Returns the statement after which unqualified names find the tables of a MySQL database in a
-    /// PostgreSQL target. Returns `None` if the target has no schema of that name, or searches it.
+    /// Returns the `ALTER DATABASE` statement that adds a schema to a PostgreSQL target's
+    /// `search_path`. The schema is the one named after the MySQL source database.
+    ///
+    /// Returns `None` if that schema does not exist or is already on the search path.
     ///
     /// # Errors
+    ///
     /// If the target cannot be queried.
     pub async fn search_path_statement(&self) -> Result<Option<String>, ConnectorError> {
         // The schema is added at the end, because the first one has the sink's own tables.

@@ -89,7 +89,8 @@ pub(super) fn is_zero(column: &Column) -> bool {
         && string_value(&column.default).is_some_and(|text| is_zero_date(&text))
 }
 
-/// Returns true if a date or a number of one engine does not exist in the other.
+/// Returns true for a value that only one of PostgreSQL and MySQL can store: infinity, NaN, a BC
+/// date, or an invalid date such as `0000-00-00`.
 fn is_out_of_range(text: &str, kind: SqlType) -> bool {
     let is_not_finite = ["infinity", "-infinity", "nan"].contains(&&*text.to_ascii_lowercase());
     (is_date(kind) || kind.is_numeric()) && is_not_finite

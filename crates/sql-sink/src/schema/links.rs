@@ -15,8 +15,8 @@ struct ColumnName<'a> {
 /// The source columns that are in a foreign key, or that a foreign key refers to.
 #[derive(Default)]
 pub(super) struct Links<'a> {
-    /// For each column, the bits of the widest integer type among the columns that are connected to
-    /// it, directly or through others. 0 if none of them is an integer.
+    /// For each column, the width in bits of the widest integer column that foreign keys connect it
+    /// to, directly or indirectly. The width is 0 if no connected column is an integer.
     widths: BTreeMap<ColumnName<'a>, u32>,
 }
 
@@ -51,8 +51,8 @@ impl<'a> Links<'a> {
         Self { widths }
     }
 
-    /// Returns the bits of the widest integer type that foreign keys connect to a column, or `None`
-    /// if no foreign key involves the column.
+    /// Returns the width in bits of the widest integer column that foreign keys connect to
+    /// `column`. Returns `None` if `column` is in no foreign key.
     pub(super) fn width(&self, table: &TableName, column: &str) -> Option<u32> {
         let widths: &BTreeMap<ColumnName<'_>, u32> = &self.widths;
         widths.get(&ColumnName { table, column }).copied()

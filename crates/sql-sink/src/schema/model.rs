@@ -51,7 +51,7 @@ pub(super) struct Table {
     pub(super) columns: Vec<Column>,
     /// The columns of the primary key.
     pub(super) key: Vec<String>,
-    /// Whether the table is unpartitioned and its change records use its primary key as their key.
+    /// Whether the table is not partitioned and the key of its change records is its primary key.
     pub(super) is_simple: bool,
     pub(super) objects: Vec<Object>,
     /// The `PARTITION BY` clause.
@@ -76,13 +76,13 @@ impl Table {
 /// A partition of a PostgreSQL table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 pub(super) struct Partition {
-    /// The quoted and qualified name.
+    /// The partition's quoted, schema-qualified name.
     pub(super) name: String,
     /// The `PARTITION OF` clause with the bounds.
     pub(super) clause: String,
 }
 
-/// A column's definition. An empty string means that the column lacks that part.
+/// A column's definition. A string field is empty if the column has no such clause or property.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Column {
@@ -97,7 +97,7 @@ pub(super) struct Column {
     /// The labels of an enum or a set.
     pub(super) labels: Vec<String>,
     pub(super) is_nullable: bool,
-    /// The expression of the default.
+    /// The SQL expression for the column's default value.
     pub(super) default: String,
     /// The clause that makes the column number new rows: `GENERATED ... AS IDENTITY` in PostgreSQL,
     /// or `AUTO_INCREMENT` in MySQL.
@@ -226,7 +226,8 @@ impl Prerequisite {
         self.has_name_of(other) && self.arguments == other.arguments
     }
 
-    /// Returns true if both have the same kind and qualified name, as overloaded functions do.
+    /// Returns true if `self` and `other` have the same kind and qualified name. Overloads of one
+    /// function are an example.
     pub(super) fn has_name_of(&self, other: &Self) -> bool {
         self.kind == other.kind
             && self.name == other.name

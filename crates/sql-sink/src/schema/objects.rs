@@ -18,20 +18,24 @@ const POSTGRES_INDEX_BYTES: u32 = 2_680;
 /// The maximum size of a character in UTF-8.
 const CHARACTER_BYTES: u32 = 4;
 
-/// The longest prefix of a column that a translated MySQL index has.
+/// The maximum prefix length of a column in a MySQL index that is translated from a PostgreSQL
+/// index.
 const PREFIX_LENGTH: u32 = 191;
 
-/// The names that must be unique within a schema of the target, although the source's engine only
-/// requires that within a table. These are PostgreSQL's index names and MySQL's foreign key names.
+/// Detects name collisions when indexes and foreign keys are translated to another engine.
+///
+/// PostgreSQL's index names and MySQL's foreign key names must be unique within a schema. In the
+/// other engine, these names only need to be unique within a table.
 #[derive(Default)]
 pub(super) struct SharedNames {
-    /// The number of objects that would have each name. The names are in lower case.
+    /// The number of target objects that would have each schema-qualified name. The object names
+    /// are in lower case.
     uses: BTreeMap<TableName, u32>,
 }
 
 impl SharedNames {
-    /// Counts the names in a target of the other engine. `names` maps each source table to its
-    /// target table.
+    /// Counts how often each index or foreign key name would occur in each target schema. `names`
+    /// maps each source table to its target table.
     pub(super) fn new(
         source: &Catalog,
         target: Engine,
@@ -52,7 +56,7 @@ impl SharedNames {
         Self { uses }
     }
 
-    /// Returns the name of a source's object in the target table `copy`.
+    /// Returns the name that a source index or constraint gets in the target table `copy`.
     fn name(&self, target: Engine, copy: &TableName, object: &Object) -> String {
         if !is_shared(target, object) {
             return object.name.clone();
@@ -69,7 +73,8 @@ fn is_shared(target: Engine, object: &Object) -> bool {
     (target == Engine::MySql) == (object.kind == ObjectKind::ForeignKey)
 }
 
-/// Returns an object's name so that it begins with the name of its table.
+/// Returns the name of an index or constraint with the prefix `TABLE_`. An existing prefix is not
+/// repeated.
 fn prefixed(table: &TableName, object: &Object) -> String {
     let start = format!("{}_", table.table);
     short_name(&format!("{start}{}", object.name.strip_prefix(&start).unwrap_or(&object.name)))
@@ -83,7 +88,7 @@ fn quoted_list(engine: Engine, names: &[String]) -> String {
     names.iter().map(|name| engine.quoted(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the most bytes that a value of a column takes in an index.
+/// Returns the maximum size in bytes of a column's value in an index entry.
 fn index_bytes(engine: Engine, column: &Column) -> u32 {
     match ColumnType::parse(engine.into(), &column.declared).kind {
         SqlType::Text(Some(length)) => length.saturating_mul(CHARACTER_BYTES),
@@ -94,14 +99,15 @@ fn index_bytes(engine: Engine, column: &Column) -> u32 {
     }
 }
 
-/// Returns true for MySQL's text and blob types, which an index must give a length.
+/// Returns true for MySQL's text and blob types, which can be indexed only with a prefix length.
 fn is_large(column: &Column) -> bool {
     ["text", "blob"].iter().any(|end| column.declared.ends_with(end))
 }
 
-/// Returns the definition of a PostgreSQL index for an index of the MySQL table `source`.
+/// Translates an index of the MySQL table `source` into a PostgreSQL index definition.
 ///
-/// A B-tree rejects long values, so a long column of which MySQL indexes a prefix is hashed or cut.
+/// A PostgreSQL B-tree rejects long values. If MySQL indexes only a prefix of a long column, the
+/// result therefore is a hash index or indexes a `substr` of the column.
 fn postgres_index(source: &Table, index: &Object) -> String {
     let cut_length = |name: &String| {
         let (_, rest) = index.definition.split_once(&format!("{}(", Engine::MySql.quoted(name)))?;
@@ -121,8 +127,8 @@ fn postgres_index(source: &Table, index: &Object) -> String {
     format!("({})", index.columns.iter().map(part).collect::<Vec<_>>().join(", "))
 }
 
-/// Returns the `ON DELETE` and `ON UPDATE` clauses with which the MySQL `table` gets a PostgreSQL
-/// foreign key. Returns `None` if InnoDB cannot enforce the key.
+/// Translates the `ON DELETE` and `ON UPDATE` clauses of a PostgreSQL foreign key for the MySQL
+/// target `table`. Returns `None` if InnoDB cannot enforce the foreign key.
 fn mysql_actions(key: &Object, table: &Table) -> Option<String> {
     let columns = || key.columns.iter().filter_map(|name| table.column(name));
     // InnoDB has no SET DEFAULT, and no SET NULL for only some of the columns.
@@ -141,14 +147,14 @@ fn mysql_actions(key: &Object, table: &Table) -> Option<String> {
 struct Part {
     /// The quoted name of the column.
     name: String,
-    /// The most bytes that a value takes in the index.
+    /// The maximum size in bytes of the column's value in an index entry.
     bytes: u32,
-    /// The length with which a text or blob column is indexed completely.
+    /// For a text or blob column, the index prefix length that covers its whole value.
     length: Option<u32>,
 }
 
-/// Returns the columns of a MySQL index on `table`, for an index of the PostgreSQL table `source`.
-/// Returns `None` if one is missing or cannot be indexed.
+/// Translates the columns of an index on the PostgreSQL table `source` for the MySQL target
+/// `table`. Returns `None` if a column is missing or cannot be indexed.
 fn mysql_parts(source: &Table, index: &Object, table: &Table) -> Option<Vec<Part>> {
     let part = |name: &String| {
         let column = table.column(name).filter(|column| column.declared != "json")?;
@@ -171,7 +177,7 @@ fn fit_into_index(parts: &[Part]) -> bool {
 }
 
 impl Translator<'_> {
-    /// Returns the index or constraint that the target `table` gets for an object of `source`.
+    /// Translates an index or constraint of the table `source` for the target `table`.
     pub(super) fn object(
         &self,
         source: &Table,
@@ -238,8 +244,9 @@ impl Translator<'_> {
 
     /// Returns the column list of a MySQL index.
     ///
-    /// If the columns are too long together, an ordinary index has prefixes of the long ones. A
-    /// unique index has their hashes, because a prefix would reject values that the source accepts.
+    /// If the columns together exceed the index size limit, a non-unique index uses prefixes of the
+    /// long columns. A unique index uses hashes of them instead, because a unique prefix would
+    /// reject values that the source accepts.
     fn mysql_columns(&self, parts: &[Part], kind: ObjectKind) -> String {
         let count = u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
         let share = MYSQL_INDEX_BYTES / if fit_into_index(parts) { 1 } else { count };
@@ -256,9 +263,11 @@ impl Translator<'_> {
         parts.iter().map(text).collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the indexes that the MySQL `table` needs, although its PostgreSQL `source` has none
-    /// like them. Queries cannot use a hashed unique index, and an auto-increment column must be
-    /// the first column of an index.
+    /// Returns extra indexes for the MySQL target `table` that have no counterpart in its
+    /// PostgreSQL `source`.
+    ///
+    /// They are needed in two cases. Queries cannot use a unique index on hashed values. Also, an
+    /// auto-increment column must be the first column of some index.
     pub(super) fn supporting_indexes(&self, source: &Table, table: &Table) -> Vec<Object> {
         if self.is_same_engine() || self.target.engine != Engine::MySql {
             return Vec::new();

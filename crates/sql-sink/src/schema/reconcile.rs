@@ -22,8 +22,9 @@ use crate::settings::{Settings, WriteMode};
 /// Options that limit the changes which one comparison of the source and target catalogs may apply.
 #[derive(Clone, Copy)]
 pub(super) struct Scope {
-    /// Whether to add indexes and constraints and to apply the source's column types. If false,
-    /// only definitions that would reject the source's rows are removed.
+    /// Whether to add indexes and constraints to the target, and to apply the source's column
+    /// types. If false, the only change is to remove target definitions that would reject the
+    /// source's rows.
     pub(super) tightens: bool,
     /// Whether to skip a target table whose columns show that the sink has not yet applied a schema
     /// change from the source.

@@ -99,7 +99,7 @@ impl Script {
     }
 
     /// Adds the source's views, routines and triggers to the script. `created` names the objects
-    /// that are already created because tables depend on them.
+    /// that the script already creates as dependencies of tables.
     pub(super) fn add_others(
         &mut self,
         translator: &Translator<'_>,

@@ -1,6 +1,8 @@
-//! Stores what Highwater has created in the target, in extra rows of `highwater_tables`.
+//! Records which objects Highwater has created in the target, in extra rows of the bookkeeping
+//! table `highwater_tables`.
 //!
-//! A table's row is named `+` and the table. The row `+` belongs to the whole pipeline.
+//! The key of a table's row is `+` followed by the table's name. The row whose key is just `+`
+//! holds the state of the whole pipeline.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +23,10 @@ pub(super) struct Pipeline {
     pub(super) has_all_columns: bool,
     /// The objects that Highwater created from `pg_dump` output, each as `KIND SCHEMA.NAME`.
     pub(super) dumped: BTreeSet<String>,
-    /// The routines and views, by `Entry::replaceable_name`, that the target had with another
-    /// definition before the dump was applied. They are never replaced.
+    /// The routines and views that already existed in the target, with a definition that differs
+    /// from the one in `pg_dump`. Highwater never replaces them.
+    ///
+    /// The names are those of `Entry::replaceable_name`.
     pub(super) preexisting: Option<BTreeSet<String>>,
 }
 

@@ -38,7 +38,7 @@ pub(super) fn items(text: &str) -> Vec<&str> {
     split(inside.map_or("", |(inside, _)| inside), |letter| letter == ',')
 }
 
-/// Returns the name in a MySQL identifier, which may have backticks.
+/// Returns a MySQL identifier without its backtick quoting.
 pub(super) fn identifier(text: &str) -> String {
     let inside = text.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
     inside.map_or_else(|| text.to_owned(), |inside| inside.replace("``", "`"))
@@ -88,7 +88,8 @@ pub(super) fn replace_name(text: &str, from: &str, to: &str) -> String {
     result + &text[done..]
 }
 
-/// Shortens a name to PostgreSQL's 63 bytes. A hash keeps different names apart.
+/// Shortens a name to PostgreSQL's limit of 63 bytes. A shortened name ends with a hash, so that
+/// different names stay distinct.
 pub(super) fn short_name(name: &str) -> String {
     if name.len() <= 63 {
         return name.to_owned();

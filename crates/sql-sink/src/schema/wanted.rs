@@ -25,12 +25,13 @@ pub(super) struct Translator<'a> {
     pub(super) relocation: Relocation,
     pub(super) is_full: bool,
     pub(super) write_mode: WriteMode,
-    /// Whether columns may be excluded or masked. A generated column could then reveal or distort
-    /// their values.
+    /// Whether the source connector may exclude or mask columns. A generated column that is
+    /// computed from such a column could reveal its values, or get wrong values.
     pub(super) has_column_rules: bool,
     /// The sink's rule for dates that PostgreSQL cannot store.
     pub(super) zero_dates: ZeroDates,
-    /// The columns of foreign keys. Empty unless the keys are translated to another engine.
+    /// The source columns that foreign keys connect. Empty unless the foreign keys are translated
+    /// to another engine.
     pub(super) links: Links<'a>,
     pub(super) shared_names: SharedNames,
 }
@@ -56,8 +57,8 @@ impl Wanted {
     }
 }
 
-/// Returns a version of `column` that accepts all its values but uses only a built-in type and a
-/// collation that compares exactly.
+/// Returns a version of `column` with a built-in type and a collation that compares text exactly.
+/// The new version accepts all values of the original.
 pub(super) fn plain(target: &Catalog, column: &Column) -> Column {
     let declared = match target.engine {
         _ if !column.is_custom => &column.declared,
@@ -315,7 +316,7 @@ impl Translator<'_> {
         column
     }
 
-    /// Returns a PostgreSQL column's domain, if that has a constraint or a default.
+    /// Returns the domain type of a PostgreSQL column, if the domain has a constraint or a default.
     fn constrained_domain(&self, column: &Column) -> Option<&Prerequisite> {
         self.source.prerequisites.iter().find(|known| {
             known.sql.starts_with("CREATE DOMAIN")

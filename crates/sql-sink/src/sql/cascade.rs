@@ -20,7 +20,7 @@ pub(crate) struct ChildRows<'a> {
     pub(crate) is_soft: bool,
 }
 
-/// A target table, and its columns to which a child table refers.
+/// A parent table in the target, with the columns that a child table's foreign key references.
 pub(crate) struct ParentRows<'a> {
     pub(crate) table: &'a Table,
     pub(crate) columns: Vec<&'a Column>,
@@ -35,7 +35,7 @@ impl ParentRows<'_> {
 }
 
 impl ChildRows<'_> {
-    /// Returns the statement that deletes the rows which refer to one of `parents`.
+    /// Returns the statement that deletes the child rows of the parent rows `parents`.
     pub(crate) fn delete(&self, parents: &[KeyValues]) -> String {
         let (rows, condition) = (self.table.rows(self.engine), self.live(&self.refer_to(parents)));
         match self.is_soft {
@@ -72,8 +72,10 @@ impl ChildRows<'_> {
         join(automatic, "", |column| format!(", {0} = {0}", self.quoted(column)))
     }
 
-    /// Returns true if a row with these values may refer to one of `parents`. Only integers are
-    /// compared, because other values can be equal although their texts differ.
+    /// Returns true if the child `row` may reference one of the parent rows `parents`.
+    ///
+    /// Only a NULL or a different integer rules out a match. Values of other types can be equal
+    /// although their texts differ.
     pub(crate) fn may_refer(&self, row: &Values, parents: &[KeyValues]) -> bool {
         let may_equal = |(column, wanted): (&&Column, &String)| match row.get(&column.name) {
             Some(Some(value)) => value == wanted || !matches!(column.kind, SqlType::Integer(_)),
@@ -101,12 +103,14 @@ impl ChildRows<'_> {
         format!("SELECT DISTINCT {list} FROM {rows} WHERE {condition}{present} LIMIT {limit}")
     }
 
-    /// Returns the referring columns that have a collation, with their positions in the key.
+    /// Returns the child table's foreign key columns that have a collation, each with its position
+    /// in the foreign key.
     pub(crate) fn text_columns(&self) -> Vec<(usize, &Column)> {
         self.columns.iter().copied().enumerate().filter(|(_, column)| is_text(column)).collect()
     }
 
-    /// Returns the query for the fields of a column's [`Spelling`], each as 0 or 1.
+    /// Returns a query that finds which kinds of characters occur in `column`. Its result has a 0
+    /// or 1 for each field of [`Spelling`].
     pub(crate) fn spelling(&self, column: &Column) -> String {
         let flags = join(Spelling::PATTERNS, ", ", |pattern| {
             format!("MAX(CASE WHEN {} THEN 1 ELSE 0 END)", self.contains(column, pattern))
@@ -118,11 +122,13 @@ impl ChildRows<'_> {
         format!("SELECT {flags}, {ignores_case} FROM {}", self.table.rows(self.engine))
     }
 
-    /// Returns the query for up to `limit` referring values that may resemble one of `parents`, but
-    /// that the target finds neither in `exact` nor in the parent table.
+    /// Returns a query for up to `limit` foreign key values of orphaned child rows that might equal
+    /// one of `parents` under another collation.
     ///
-    /// A parent table without a unique index is not searched, because the source's collation may
-    /// treat two of its rows as equal.
+    /// A value is orphaned if the target finds it neither in `exact` nor in the parent table.
+    ///
+    /// The parent table is searched only if it has a unique index. Otherwise the source's collation
+    /// may treat two of its rows as equal.
     pub(crate) fn orphans(
         &self,
         parents: &[KeyValues],
@@ -153,7 +159,8 @@ impl ChildRows<'_> {
         format!("SELECT DISTINCT {list} FROM {rows} c WHERE {condition} LIMIT {limit}")
     }
 
-    /// Returns true if some collation may treat a row of [`Self::orphans`] as equal to one of `parents`.
+    /// Returns true if the foreign key values `orphan` may equal one of `parents` under some
+    /// collation. `orphan` is a result row of [`Self::orphans`].
     pub(crate) fn resembles(&self, orphan: &[String], parents: &[KeyValues]) -> bool {
         let is_alike = |((column, own), wanted): ((&&Column, &String), &String)| {
             !is_text(column) || may_equal(own, wanted)
@@ -161,7 +168,8 @@ impl ChildRows<'_> {
         parents.iter().any(|parent| self.columns.iter().zip(orphan).zip(parent).all(is_alike))
     }
 
-    /// Returns a condition that at least the values satisfy which may equal one of `texts`.
+    /// Returns an SQL condition that matches every value of `column` that may equal one of `texts`
+    /// under some collation. It can match other values too.
     fn may_resemble(&self, column: &Column, texts: &[&String]) -> String {
         let name = self.quoted(column);
         if !is_text(column) {
@@ -182,7 +190,7 @@ impl ChildRows<'_> {
         format!("{} {operator} '{pattern}'", self.exact_text(&self.quoted(column)))
     }
 
-    /// Returns an SQL expression as a text with a binary collation.
+    /// Wraps an SQL expression so that its value is compared as text with a binary collation.
     fn exact_text(&self, sql: &str) -> String {
         match self.engine {
             Engine::Postgres => format!("({sql}::text COLLATE \"C\")"),
@@ -190,7 +198,7 @@ impl ChildRows<'_> {
         }
     }
 
-    /// Returns the condition that the referring columns equal one of `parents`.
+    /// Returns the SQL condition that a child row's foreign key columns equal one of `parents`.
     fn refer_to(&self, parents: &[KeyValues]) -> String {
         let value = |column: &Column, text: &str| typed_literal(self.engine, column, text);
         if let [column] = self.columns[..] {

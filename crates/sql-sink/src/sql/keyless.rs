@@ -80,12 +80,13 @@ pub(crate) fn net_steps<'a>(
     Some(steps)
 }
 
-/// Merges consecutive deletes of a table with foreign keys or triggers into one step, and with
-/// `merges_updates` also consecutive updates. Nothing is reordered, and each change fires its own
-/// row triggers.
+/// Merges consecutive deletes into one step, for a keyless table that has foreign keys or triggers.
+/// If `merges_updates` is true, consecutive updates are merged too.
 ///
-/// Also returns whether updates were merged. That is right only if every old row is found, because
-/// an update can need the result of an earlier one.
+/// Nothing is reordered, and each change still fires its own row triggers.
+///
+/// The returned flag is true if updates were merged. The caller must then check that every old row
+/// is found, because an update can depend on the result of an earlier update.
 pub(crate) fn merge_runs(steps: Vec<Step<'_>>, merges_updates: bool) -> (Vec<Step<'_>>, bool) {
     let can_merge = |step: &Step<'_>| {
         let keeps_identity = |(old, new): &(&Row, &Row)| !step.binding.changes_identity(old, new);

@@ -1,8 +1,12 @@
-//! Decides what to send to the target, without I/O. Uses `record` and `types`.
+//! Builds the SQL to send to the target, without I/O. This module depends on the modules `record`
+//! and `types`.
 //!
-//! `table` compares a shape with the target's table, `batch` groups changes into steps, and
-//! `postgres` and `mysql` write the statements of a step. Names and values from records reach a
-//! statement only through the functions of this module, or as parameters.
+//! `table` compares a record's columns with the target table. `batch` groups changes into steps,
+//! which are groups of changes that can share statements. `postgres` and `mysql` write the
+//! statements of a step.
+//!
+//! Names and values from records reach a statement only through the functions of this module, or as
+//! parameters.
 
 mod batch;
 mod cascade;

@@ -90,8 +90,8 @@ pub(super) fn change_one<'a>(step: &Step<'_>, (old, new): (&Row, &Row)) -> State
     }
 }
 
-/// Returns a new value as a branch of a CASE expression, which converts all branches to one type.
-/// Numbers with a fraction are quoted, so that this conversion cannot round them.
+/// Formats a column's new value as a branch of a `CASE` expression. MySQL converts all branches to
+/// one type, so numbers with a fraction are quoted to prevent rounding.
 fn branch(step: &Step<'_>, row: &Row, at: usize) -> String {
     match (step.binding.column(at).map(|column| column.kind), row[at].text()) {
         (Some(SqlType::Decimal(_) | SqlType::Float32 | SqlType::Float64), Some(text)) => {
@@ -101,17 +101,20 @@ fn branch(step: &Step<'_>, row: &Row, at: usize) -> String {
     }
 }
 
-/// The changes of all rows that equal one old row.
+/// The updates or deletes that have identical old rows, in a table without a key.
 struct Copies<'a> {
     old: &'a Row,
-    /// The new row of each change. A delete repeats the old row.
+    /// The new row of each change. For a delete, the entry is the old row.
     new: Vec<&'a Row>,
-    /// Whether the updates of an earlier group produce further copies of the old row.
+    /// Whether an earlier group of updates creates more table rows that are identical to the old
+    /// row.
     is_produced: bool,
 }
 
-/// The updates or deletes of different rows that share a scan. A first query counts the copies of
-/// each row, because one statement can only change all copies.
+/// A group of updates or deletes that is applied in one scan of a table without a key.
+///
+/// The shared statement changes all duplicates of a row. A query therefore counts each row's
+/// duplicates first.
 pub(crate) struct BulkChange<'s, 'a> {
     step: &'s Step<'a>,
     rows: Vec<Copies<'a>>,
@@ -145,7 +148,8 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         groups
     }
 
-    /// Returns a query for the index of each row that exists, and its number of copies.
+    /// Returns a query that counts the table rows which equal each old row of this group. A result
+    /// row has the old row's position in the group, and its count.
     pub(crate) fn census(&self) -> String {
         let rows: Vec<_> = self.rows.iter().map(|copies| copies.old).collect();
         format!(
@@ -156,16 +160,21 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         )
     }
 
-    /// Returns an SQL expression for the index of the row that a stored row equals, or NULL. The
-    /// optimizer does not analyze a CASE, which would take long for so many rows.
+    /// Returns an SQL expression for the position in `rows` of the entry that equals the scanned
+    /// table row, or NULL if none does.
+    ///
+    /// It uses `CASE` because the optimizer does not analyze that. Analyzing so many conditions
+    /// would be slow.
     fn index_among(&self, rows: &[&Row]) -> String {
         let case =
             |(at, row): (usize, &&Row)| format!(" WHEN {} THEN {at}", equals(self.step, row));
         format!("CASE{} END", join(rows.iter().enumerate(), "", case))
     }
 
-    /// Returns the statements, given the result of [`Self::census`]. A row whose copies do not all
-    /// change in the same way needs its own statements.
+    /// Returns the statements that apply this group of changes. `census` is the result of the
+    /// [`Self::census`] query.
+    ///
+    /// A row gets separate statements unless all its duplicates change in the same way.
     pub(crate) fn statements(&self, census: &[Vec<String>]) -> Vec<Statement<'a>> {
         let counted =
             |row: &Vec<String>| Some((row.first()?.parse().ok()?, row.last()?.parse().ok()?));
@@ -187,14 +196,15 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         statements
     }
 
-    /// Returns the number of rows that MySQL counts for some equal changes. It does not count an
-    /// update that changes nothing.
+    /// Returns the affected-row count that MySQL reports for the identical changes from `old` to
+    /// `new`. MySQL does not count an update that changes nothing.
     fn counted(&self, old: &Row, new: &[&Row]) -> u64 {
         let is_counted = self.step.verb == Verb::DeleteOne || new.first() != Some(&old);
         if is_counted { new.len() as u64 } else { 0 }
     }
 
-    /// Returns the statement that changes one copy of `old` for each of the equal rows in `new`.
+    /// Returns the statement that changes as many duplicates of the row `old` as `new` has entries.
+    /// All entries of `new` are equal.
     fn change_some(&self, old: &Row, new: &[&Row]) -> Statement<'a> {
         let (table, condition) = (&self.step.binding.name, finds(self.step, old));
         let head = match (self.step.verb, new.first()) {
@@ -207,7 +217,8 @@ impl<'s, 'a> BulkChange<'s, 'a> {
         Statement { count: Count::Found(self.counted(old, new)), ..sql.into() }
     }
 
-    /// Returns the statements that change all copies of the given rows in one scan.
+    /// Returns the statements that change every duplicate of the old rows in `shared`, in one table
+    /// scan.
     fn change_all(&self, shared: &[&Copies<'a>]) -> Vec<Statement<'a>> {
         if shared.is_empty() {
             return Vec::new();

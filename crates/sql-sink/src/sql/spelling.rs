@@ -11,17 +11,18 @@ use std::ops::BitOrAssign;
 pub(crate) struct Spelling {
     pub(crate) has_upper: bool,
     pub(crate) has_lower: bool,
-    /// Whether one of the texts is not plain.
+    /// Whether one of the texts has a trailing space or a character outside printable ASCII.
     pub(crate) has_other: bool,
     /// Whether the target is known to ignore case when it compares the texts.
     pub(crate) ignores_case: bool,
 }
 
 impl Spelling {
-    /// The regular expressions that find each kind of character, in the order of the fields.
+    /// The regular expressions for the flags `has_upper`, `has_lower` and `has_other`, in that
+    /// order.
     pub(super) const PATTERNS: [&str; 3] = ["[A-Z]", "[a-z]", Self::OTHER];
 
-    /// The regular expression that finds a text which is not plain.
+    /// The regular expression that matches a trailing space or a character outside printable ASCII.
     pub(super) const OTHER: &str = "[^ -~]| $";
 
     pub(crate) fn of(text: &str) -> Self {

@@ -35,7 +35,8 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    /// Returns whether `other` marks the same table, or `None` if this marker cannot tell.
+    /// Returns whether `self` and `other` identify the same target table, or `None` if that cannot
+    /// be determined.
     pub(crate) fn is_same(&self, other: &Self) -> Option<bool> {
         (!self.table.is_empty() && self.scope == other.scope).then(|| self.table == other.table)
     }
@@ -139,8 +140,8 @@ pub(crate) struct Binding {
     limits: Vec<Option<Limit>>,
     /// Whether the target table has a unique index on exactly the key columns of the records.
     pub(crate) has_unique_key: bool,
-    /// The list of partition key values that belong to the source partition. Each write adds the
-    /// values of its rows.
+    /// The stored list of partition key values that belong to the records' source partition. Each
+    /// write adds the values of its rows to the list.
     ///
     /// Set only if the target cannot evaluate the partition's bounds.
     pub(crate) list: Option<ValueList>,
@@ -222,7 +223,7 @@ impl Binding {
             .any(|at| self.is_identity(at) && new[at] != Cell::Missing && old[at] != new[at])
     }
 
-    /// Returns the indexes of the columns that are written.
+    /// Returns the indexes of the record columns that the sink writes to the target table.
     pub(crate) fn written(&self) -> impl Iterator<Item = usize> {
         (0..self.columns.len()).filter(|at| self.columns[*at].is_some())
     }
@@ -233,7 +234,8 @@ impl Binding {
         self.table.columns.iter().any(|column| !column.is_generated && !is_written(column))
     }
 
-    /// Returns the quoted name of a column that is written.
+    /// Returns the quoted target name of record column `at`, which must be a column that the sink
+    /// writes.
     pub(super) fn quoted(&self, at: usize) -> &str {
         self.columns[at].as_ref().map_or("", |(quoted, _)| quoted)
     }
@@ -376,7 +378,7 @@ fn exceeds_row_size(shape: &Shape) -> bool {
     in_page > 7_000 || sizes.sum::<u32>() > 55_000
 }
 
-/// Returns the type that the sink gives to one of a shape's columns.
+/// Returns the SQL type with which the sink creates the target column for record column `at`.
 pub(crate) fn declared_type(engine: Engine, shape: &Shape, at: usize) -> String {
     let (column, is_key) = (&shape.columns[at], shape.key.contains(&at));
     match column.column_type.kind {
@@ -387,8 +389,8 @@ pub(crate) fn declared_type(engine: Engine, shape: &Shape, at: usize) -> String 
     }
 }
 
-/// Returns a column's definition. Only key columns are NOT NULL, because a later version of the
-/// source table may lack any other.
+/// Returns the SQL definition of a new target column. Only key columns are NOT NULL, because any
+/// other column may later be dropped from the source table.
 fn definition(
     engine: Engine,
     collation: &str,
@@ -404,7 +406,7 @@ fn definition(
     format!("{} {declared}{collation} {null}", engine.quoted(&column.name))
 }
 
-/// Returns the statement that adds one of a shape's columns to a table.
+/// Returns the statement that adds one of a record's columns to the target table.
 pub(crate) fn addition(
     engine: Engine,
     collation: &str,

@@ -17,7 +17,7 @@ use crate::types::Engine;
 pub(crate) struct ValueList {
     list_id: i64,
     partition_id: i64,
-    /// The ids of the columns whose values are listed.
+    /// The ids of the partition key columns whose values this list stores.
     pub(crate) columns: Vec<String>,
 }
 

@@ -100,7 +100,8 @@ pub(crate) fn keep(engine: Engine, table: &Table, key: &Values, table_id: i64) -
     ))
 }
 
-/// A partition's [`ValueList`], with the target's names of the listed columns.
+/// The stored list of a source partition's key values ([`ValueList`]), with the names that the
+/// partition key columns have in the target.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Listing {
     list: ValueList,
@@ -108,7 +109,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Returns `None` unless the binding's rows belong to a partition that has a list.
+    /// Returns the list of partition key values for the rows that `binding` writes. Returns `None`
+    /// if their source partition has no such list.
     pub(crate) fn of(binding: &Binding) -> Option<Self> {
         let (list, columns) = (binding.list.clone()?, &binding.shape.columns);
         let name = |id: &String| {
@@ -118,7 +120,8 @@ impl Listing {
         Some(Self { columns: list.columns.iter().map(name).collect::<Option<_>>()?, list })
     }
 
-    /// Returns the statement that lists a row after its insertion. `key` identifies the row.
+    /// Returns the statement that adds an inserted row's partition key values to the stored list.
+    /// `key` identifies the row.
     pub(crate) fn addition(&self, engine: Engine, table: &Table, key: &Values) -> String {
         let listed: Vec<_> =
             self.columns.iter().map(|name| format!("t.{}", engine.quoted(name))).collect();

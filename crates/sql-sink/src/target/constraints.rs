@@ -73,7 +73,8 @@ impl Target {
         self.execute(sql).await.map(drop)
     }
 
-    /// Ends the deferral of one kind of PostgreSQL constraint in the open transaction.
+    /// Makes PostgreSQL check deferred constraints of the given kind immediately, for the rest of
+    /// the open transaction.
     pub(crate) async fn check_immediately(&mut self, kind: Violation) -> Result<()> {
         let types = if kind == Violation::Unique { "'p', 'u', 'x'" } else { "'f'" };
         let sql = format!(

@@ -14,8 +14,10 @@ use crate::sql::literal;
 const RELEASED: [&str; 4] = ["stopped", "reopened", "done", "removing"];
 
 impl Target {
-    /// Fails if a cut-over has stopped this connector for good. While `--apply-changes` runs, returns
-    /// the offset of the first record that the sink must not apply.
+    /// Fails if a cut-over has permanently stopped this connector.
+    ///
+    /// While `highwater cutover --apply-changes` runs, returns the offset of the first record that
+    /// the sink must not apply.
     pub(crate) async fn refuse_live_target(&mut self) -> Result<Option<i64>> {
         let row = format!("target_table = '=cutover' AND connector = {}", literal(&self.connector));
         let stored = self.query(&format!("SELECT source_name FROM {TABLES} WHERE {row}")).await?;

@@ -1,4 +1,5 @@
-//! The connection to the target, its catalog and the sink's own tables. Uses `sql`.
+//! Connects to the target database, reads its catalog and maintains the sink's bookkeeping tables.
+//! This module depends on the module `sql`.
 
 mod checkpoint;
 mod cleanup;

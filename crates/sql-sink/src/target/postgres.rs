@@ -1,4 +1,4 @@
-//! A session in PostgreSQL.
+//! The sink's connection to a PostgreSQL target.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -27,7 +27,8 @@ const PIPELINE: usize = 500;
 /// query plan while the table grows.
 const PREPARED_AGE: Duration = Duration::from_secs(2);
 
-/// Session settings. A lock wait times out after a minute, so that the status can report it.
+/// The statements that configure a new session. Lock waits time out after a minute, so that the
+/// connector's status can report a blocked write.
 const SESSION: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
     SET extra_float_digits = 3; SET bytea_output = hex; SET standard_conforming_strings = on;
     SET array_nulls = on; SET default_transaction_isolation = 'read committed'; SET jit = off;

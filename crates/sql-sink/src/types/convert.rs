@@ -1,4 +1,4 @@
-//! Applies the conversion rules to values that their columns cannot hold (rule R11).
+//! Applies the `convert.*` settings to values that their target columns cannot store.
 
 use highwater_database::conversion::{
     Infinities, LongDecimals, Rules, ZeroDates, replace_json_nul,

@@ -30,8 +30,8 @@ pub(crate) enum SqlType {
     Float32,
     Float64,
     Date,
-    /// A time of day, with this many fractional-second digits. The timestamp and interval variants
-    /// use their number in the same way.
+    /// A time of day. The number is the count of fractional-second digits, as it is in the
+    /// timestamp and interval variants.
     Time(u32),
     Timestamp(u32),
     ZonedTimestamp(u32),
@@ -51,8 +51,8 @@ pub(crate) enum SqlType {
 }
 
 impl SqlType {
-    /// Returns the narrowest type that holds all values of `self` and `other`, or `None` if the two
-    /// types belong to different families.
+    /// Returns the narrowest type that holds all values of `self` and `other`. Returns `None` for
+    /// unrelated types, such as a date and an integer.
     pub(crate) fn union(self, other: Self) -> Option<Self> {
         use SqlType as T;
         let longer = |a: Option<u32>, b: Option<u32>| a.zip(b).map(|(a, b)| a.max(b));

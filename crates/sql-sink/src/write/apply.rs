@@ -39,16 +39,16 @@ pub(super) struct Applier {
     /// transaction.
     pub(super) counts: Counts,
     is_committed: bool,
-    /// The stored mapping of each source table, by its id.
+    /// The stored mapping from each source table to its target table, by source table id.
     pub(super) mappings: BTreeMap<String, Mapping>,
-    /// The cursor of the periodic search for dropped and recreated target tables: the id of the
-    /// last source table that was checked.
+    /// The id of the source table that was last visited by the periodic search for dropped and
+    /// recreated target tables.
     pub(super) last_checked: String,
     /// The statements of the current schema change that PostgreSQL has not committed.
     pub(super) statements: Vec<String>,
     pub(super) follower: Follower,
-    /// DDL statements that remove the constraint or other definition which made the target reject a
-    /// record. They run after the transaction is rolled back.
+    /// DDL statements that remove the cause of a rejected record, such as a constraint in the
+    /// target. They run after the transaction is rolled back.
     pub(super) removals: Option<Vec<String>>,
     /// The rows that are postponed because they violate a unique index. `None` if postponing rows
     /// is disabled.
@@ -101,8 +101,8 @@ impl Applier {
     /// Looks up the target table of each change in `batch`. Stops at the first change that needs a
     /// schema change, and returns its index.
     ///
-    /// `is_open` is true if a target transaction has already begun. If it has not, a permanent
-    /// error is stored in the failing entry instead of being returned, so that earlier entries are
+    /// `is_open` is true if a target transaction has already begun. If `is_open` is false, a
+    /// permanent error is not returned but stored in the failing entry, so that earlier entries are
     /// still applied.
     pub(super) async fn bind_all(
         &mut self,
@@ -379,8 +379,9 @@ impl Applier {
         Ok(())
     }
 
-    /// Invalidates the running snapshot of one table, or of all tables if `keys` is `None`, so that
-    /// it deletes no rows.
+    /// Invalidates the running snapshot of one table, or of all tables if `keys` is `None`. When an
+    /// invalidated snapshot ends, the sink does not delete the rows that the snapshot did not
+    /// deliver.
     async fn void_snapshots(&mut self, keys: Option<&SnapshotKeys>) -> Result<()> {
         let Some(keys) = keys else {
             self.snapshots.clear();

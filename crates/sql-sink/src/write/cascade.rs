@@ -1,7 +1,9 @@
-//! Repeats the foreign key actions that the source ran without logging them (rule R11).
+//! Replays foreign key actions, such as `ON DELETE CASCADE`, that the source ran without logging
+//! them.
 //!
-//! The affected rows are found before anything is written, because a foreign key of the target may
-//! act on some of them too. A child table on which an action cannot be repeated is reported as stale.
+//! The affected child rows are found before anything is written, because the target's own foreign
+//! keys may change some of them too. If an action cannot be replayed, its child table is reported
+//! as stale.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -33,7 +35,8 @@ struct Effect {
     key: usize,
     /// For each parent row, its values in the columns that the foreign key references.
     parents: Vec<KeyValues>,
-    /// The new values of the referring columns, or `None` if the child rows are deleted.
+    /// The new values of the child rows' foreign key columns, or `None` if the child rows are
+    /// deleted.
     values: Option<Vec<Option<String>>>,
 }
 
@@ -80,7 +83,8 @@ impl Child {
         (!columns.is_empty()).then_some(columns)
     }
 
-    /// Returns the columns of this table to which another key refers.
+    /// Returns this table in its role as the parent of the foreign key `key`, with the columns that
+    /// `key` references.
     fn referenced(&self, settings: &Settings, key: &ForeignKey) -> Option<ParentRows<'_>> {
         let columns = self.columns(settings, &key.source.parent_columns)?;
         Some(ParentRows { table: &self.table, columns })
@@ -208,8 +212,11 @@ impl Applier {
         self.report_children(first, plan.failed).await
     }
 
-    /// Runs a plan's statements. The source has accepted their result, so a violation of a unique
-    /// index shows that a child table differs from its source. The actions then count as failed.
+    /// Runs the statements that replay foreign key actions.
+    ///
+    /// If they violate a unique index, the actions are marked as failed and no error is returned.
+    /// The source accepted the same actions, so the violation shows that a child table differs from
+    /// its source.
     async fn run_actions(&mut self, plan: &mut Plan, change: &ParentChange) -> Result<()> {
         if plan.statements.is_empty() {
             return Ok(());
@@ -333,7 +340,8 @@ fn is_parent(other: &ForeignKey, key: &ForeignKey) -> bool {
     other.source.table_id == key.source.parent_id
 }
 
-/// Returns the columns to which a key refers, if they are in the table that `group` changes.
+/// Returns the target table and columns that the foreign key `key` references, if `group` changes
+/// that table.
 fn changed_parent<'a>(group: &'a [Entry], key: &ForeignKey) -> Option<ParentRows<'a>> {
     let first = group.first()?;
     let (binding, change) = (first.binding.as_deref()?, first.parent_change.as_deref()?);

@@ -255,8 +255,7 @@ impl Applier {
         Err(not_settled(shape))
     }
 
-    /// Sets target columns to NULL after a rename has made them match an exclusion or masking rule
-    /// (rule R10).
+    /// Sets target columns to NULL after a rename has made them match an exclusion or masking rule.
     ///
     /// The target still has the unmasked values from before the rename. Only a snapshot can supply
     /// the masked values.
@@ -307,8 +306,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Retries a column type change or key change that failed because of existing data, after
-    /// discarding the column's values or all rows.
+    /// Recovers from a column type change or key change that failed because of existing data.
+    /// Discards the column's values or all rows, and then retries the change.
     ///
     /// The source connector takes a new snapshot after such a change. Until then, the target table
     /// is reported as incomplete.
@@ -388,7 +387,8 @@ impl Applier {
         })
     }
 
-    /// Runs one statement of a schema change. A transaction is open afterwards, also after an error.
+    /// Runs one statement of a schema change. A target transaction is open on return, even if the
+    /// statement failed.
     pub(super) async fn alter(&mut self, sql: &str) -> Result<()> {
         tracing::info!(connector = self.settings.connector, sql, "changing a table in the target");
         if self.settings.engine() == Engine::MySql {
@@ -413,11 +413,10 @@ impl Applier {
         not_defined(error, &all.join("; "))
     }
 
-    /// Stores a mapping if it has changed, and updates the warning that the target table lacks
-    /// column values.
+    /// Stores a source table's mapping to its target table, if the mapping has changed.
     ///
-    /// The warning is raised if the mapping's `unfilled` list has grown, and cleared if that list
-    /// has become empty.
+    /// Also updates the warning that the target table lacks column values. The warning is raised if
+    /// the mapping's `unfilled` list has grown, and cleared if that list has become empty.
     pub(super) async fn store(&mut self, mapping: &Mapping) -> Result<()> {
         let old = self.mappings.get(&mapping.id);
         if old == Some(mapping) {

@@ -1,9 +1,12 @@
-//! The running sink. Uses all other folders.
+//! The running sink task, which writes records to the target. This module depends on all other
+//! top-level modules of the crate.
 //!
-//! `task` decodes records and queues them, while `writer` applies the previous batch, so both
-//! overlap. `partition` finds repeats and the ends of source transactions, and `tables` finds or
-//! creates each record's table. `evolution`, `copies` and `merging` follow a source table's ids through
-//! schema changes. Any failure ends the run, and the next run starts from the checkpoints.
+//! `task` decodes and queues records while `writer` applies the previous batch. `partition` detects
+//! duplicate records and the ends of source transactions. `tables` finds or creates each record's
+//! target table. `evolution`, `copies` and `merging` use a source table's ids to track it through
+//! schema changes.
+//!
+//! Any failure stops the writer. The next writer starts from the checkpoints.
 
 mod apply;
 mod cascade;

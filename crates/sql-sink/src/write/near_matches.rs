@@ -1,8 +1,11 @@
-//! Finds child rows that refer to a parent row only under the source's collation.
+//! Finds child rows that match a parent row under the source's collation but not under the
+//! target's, such as `abc` and `ABC`.
 //!
-//! A repeated foreign key action misses such a row. In the target, the row has no parent, and its
-//! value resembles that of the changed parent. The search scans the child table, so it is skipped
-//! while the [`Spelling`] of the referring columns rules out such rows.
+//! The sink misses such a row when it replays a foreign key action. In the target, the row has no
+//! parent, and its foreign key value resembles the key of the changed parent.
+//!
+//! The search scans the child table. It is skipped if the kinds of characters in the foreign key
+//! columns ([`Spelling`]) rule out such rows.
 
 use highwater_connector::Retry;
 
@@ -12,21 +15,25 @@ use crate::error::Result;
 use crate::sql::{ChildRows, KeyValues, ParentRows, Spelling};
 use crate::types::Engine;
 
-/// The most values without a parent that one search reads. If there are more, a match is assumed.
+/// The maximum number of orphaned foreign key values that one search of a child table reads. If the
+/// search reaches this limit, the sink assumes that replaying the foreign key action misses a row.
 const MAX_ORPHANS: usize = 10_000;
 
-/// One action on the rows that refer to some parent rows.
+/// A foreign key action to check for child rows that match `parents` only under the source's
+/// collation.
 pub(super) struct Search<'a> {
     pub(super) rows: &'a ChildRows<'a>,
-    /// The referenced columns in the target, if they are known.
+    /// The parent table and its referenced columns in the target, if they are known.
     pub(super) referenced: Option<ParentRows<'a>>,
     pub(super) parents: &'a [KeyValues],
-    /// The new values of the referring columns, or `None` if the child rows are deleted.
+    /// The new values of the child rows' foreign key columns, or `None` if the child rows are
+    /// deleted.
     pub(super) values: Option<&'a [Option<String>]>,
 }
 
 impl Applier {
-    /// Adds the texts of a batch to the cached spellings of their columns.
+    /// Updates the cache of the kinds of characters in each foreign key column with the values in
+    /// `batch`.
     pub(super) fn note_spellings(&mut self, batch: &[Entry]) {
         for (binding, action) in batch.iter().filter_map(Entry::action) {
             let known = self.tables.spellings.get_mut(&binding.table.name);
@@ -40,8 +47,8 @@ impl Applier {
         }
     }
 
-    /// Returns true if the source's action may have reached a row that the sink's statement does not.
-    /// Call it before the action is repeated.
+    /// Returns true if the source's foreign key action may have changed a child row that the sink's
+    /// statement would miss. Call this before replaying the action.
     pub(super) async fn has_near_match(&mut self, search: &Search<'_>) -> Result<bool> {
         if !self.is_ambiguous(search).await? {
             return Ok(false);
@@ -59,7 +66,8 @@ impl Applier {
         }
     }
 
-    /// Returns true if the texts of a referring column may compare differently in the two databases.
+    /// Returns true if the source and the target may disagree on which values of a foreign key's
+    /// text column are equal.
     async fn is_ambiguous(&mut self, search: &Search<'_>) -> Result<bool> {
         let Search { rows, parents, values, .. } = *search;
         let mut is_ambiguous = false;

@@ -27,8 +27,8 @@ const ONE_BY_ONE: &str = "these changes must be applied one by one";
 struct Plan<'a> {
     statements: Vec<Statement<'a>>,
     tables: Vec<&'a Binding>,
-    /// True if every statement removes rows that the source did not delete itself. Such statements
-    /// must not cascade to other tables.
+    /// True if every statement is a cleanup, such as the delete half of a key change, and not a
+    /// source `DELETE`. Such statements must not cascade to other tables.
     is_cleanup: bool,
     /// Whether changes to a table without a key were reordered. The result is then correct only if
     /// every updated or deleted row is found.
@@ -53,7 +53,8 @@ fn is_incomplete(entry: &Entry) -> bool {
     misses_actions || *is_partial && matches!(action, Action::Insert(_))
 }
 
-/// Returns true if a step's statements depend on a query that counts the copies of its old rows.
+/// Returns true if the sink must count the duplicates of each old row in the target before it can
+/// build the statements for `step`.
 fn counts_copies(engine: Engine, step: &Step<'_>) -> bool {
     let has_no_key = matches!(step.verb, Verb::UpdateOne | Verb::DeleteOne);
     engine == Engine::MySql && has_no_key && step.rows.len() > 1
@@ -207,7 +208,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Returns the statements of consecutive steps.
+    /// Builds the SQL statements for consecutive groups of row changes.
     async fn plan_steps<'a>(&mut self, steps: &[Step<'a>]) -> Result<Plan<'a>> {
         let (engine, mut plan) = (self.settings.engine(), Plan::default());
         for step in steps {
@@ -276,7 +277,8 @@ impl Applier {
     /// Checks that the target tables have gained no foreign key, trigger or inheriting table. Any
     /// of these would make the grouped statements unsafe.
     ///
-    /// The check runs after the statements, because their locks block any later addition.
+    /// The check runs after the statements. By then the transaction holds table locks, so no other
+    /// session can add such an object after the check.
     async fn check_assumptions(&mut self, steps: &[Step<'_>]) -> Result<()> {
         let may_be_reordered = steps.len() > 1 && steps.iter().any(|step| step.rows.len() > 1);
         let checks_links = may_be_reordered && steps.iter().any(Step::may_cascade);

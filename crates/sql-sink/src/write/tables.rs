@@ -219,8 +219,8 @@ impl Applier {
         Ok(Some(table))
     }
 
-    /// Records that the sink is about to create the table. This precedes the creation, because
-    /// otherwise a crash would leave a table that looks as if the user had created it.
+    /// Records in the target that the sink is about to create a table. The record is written first,
+    /// because otherwise a crash would leave a table that looks as if the user had created it.
     async fn before_creation(
         &mut self,
         shape: &Shape,

@@ -41,8 +41,8 @@ struct Run {
     queued: u64,
     writer: JoinHandle<()>,
     partitions: BTreeMap<TopicPartition, PartitionState>,
-    /// The number of partitions that are inside a source transaction. Nothing commits while this is
-    /// above zero.
+    /// The number of topic partitions for which only part of a source transaction has been
+    /// received. The target transaction does not commit while this is above zero.
     open: usize,
     /// The topic partition whose last record is the delete half of a primary key change. The commit
     /// is delayed until the matching create record arrives.
@@ -72,7 +72,7 @@ pub(crate) struct SqlSinkTask {
     progress: watch::Sender<Progress>,
     decoder: Decoder,
     duplicates: u64,
-    /// The offset of the first record that must not reach a target that has been cut over.
+    /// During a cut-over, the offset of the first record that the sink must not apply.
     end_offset: Option<i64>,
 }
 

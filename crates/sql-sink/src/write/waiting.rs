@@ -81,7 +81,8 @@ struct WaitingRow {
     /// The table's id in `highwater_snapshot_keys`, where snapshots track its rows. `None` for a
     /// table without a key.
     snapshot_id: Option<i64>,
-    /// The list of the row's partition, if the row must be added to one.
+    /// The stored list of partition key values to which this row's values must be added when the
+    /// row is inserted. `None` if its source partition has no such list.
     #[serde(default)]
     listing: Option<Listing>,
     /// The topic offset of the last record that changed this row.
@@ -152,14 +153,15 @@ impl Waiting {
         self.rows.insert(id, row);
     }
 
-    /// Returns the identity of the last waiting row that has the key of `id`.
+    /// Returns the id of the last postponed row with the same table and key as `id`. A table
+    /// without a key can have several such rows.
     fn last_copy(&self, id: RowId) -> Option<RowId> {
         let end = RowId { nth: usize::MAX, ..id.clone() };
         self.rows.range(id..end).next_back().map(|(id, _)| id.clone())
     }
 
-    /// Adds the new version of a row. It replaces a row with the same key, but equal rows without a
-    /// key wait together.
+    /// Postpones the new version of a row. It replaces a postponed row with the same key. In a
+    /// table without a key, identical rows are all kept.
     fn add_version(&mut self, binding: &Binding, new: &Row, row: WaitingRow) {
         let mut id = RowId::of(binding, new);
         if binding.shape.key.is_empty() {
@@ -174,7 +176,7 @@ impl Waiting {
         Some(row)
     }
 
-    /// Removes the rows that satisfy a condition, and returns the names of their copies.
+    /// Removes the postponed rows that satisfy `condition`, and returns the names of their tables.
     fn remove(&mut self, condition: impl Fn(&RowId, &WaitingRow) -> bool) -> Vec<CopyName> {
         let chosen = self.rows.iter().filter(|(id, row)| condition(id, row));
         let ids: Vec<_> = chosen.map(|(id, _)| id.clone()).collect();
@@ -392,16 +394,18 @@ impl Applier {
         ))
     }
 
-    /// Discards the waiting rows of a table that is truncated, or whose snapshot begins. Returns true
-    /// if there were any.
+    /// Discards the postponed rows of a table that is truncated, or whose snapshot begins. Returns
+    /// true if there were any.
     pub(super) fn discard_waiting(&mut self, binding: &Binding) -> bool {
         let copy = binding.shape.copy_name().table;
         self.waiting.as_mut().is_some_and(|all| !all.remove(|id, _| id.copy == copy).is_empty())
     }
 
-    /// Inserts the waiting rows before a schema change, which can rename their tables and columns.
-    /// A row of the changed table that cannot be inserted is discarded, and its table is reported.
-    /// Returns true if that happened.
+    /// Tries to insert all postponed rows before a schema change, because the change can rename
+    /// their tables and columns.
+    ///
+    /// If a row of the changing table still cannot be inserted, the row is discarded and the table
+    /// is reported as incomplete. Returns true if any row was discarded.
     pub(super) async fn release_waiting(&mut self, shape: &Shape) -> Result<bool> {
         let Some(waiting) = self.waiting.as_ref().filter(|all| !all.rows.is_empty()) else {
             return Ok(false);
@@ -535,8 +539,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Runs the statements that insert a row, without foreign key checks if they fail otherwise and
-    /// the settings allow that. Returns the target's error if it rejects the row.
+    /// Runs the statements that insert a postponed row. Returns the target's error if it rejects
+    /// the row.
+    ///
+    /// If the first attempt fails, the statements may be retried without foreign key checks,
+    /// provided that the settings allow it.
     async fn try_to_insert(&mut self, statements: &[String]) -> Result<Option<ConnectorError>> {
         let error = self.try_statements(statements).await?;
         if error.as_ref().and_then(Violation::of) != Some(Violation::ForeignKey)
@@ -549,7 +556,8 @@ impl Applier {
         self.target.resume_foreign_keys().await.map(|()| error)
     }
 
-    /// Runs statements, or none of them. Returns the target's error if it rejects one.
+    /// Runs `statements` atomically. If the target rejects one, all are rolled back and the
+    /// target's error is returned.
     pub(super) async fn try_statements(
         &mut self,
         statements: &[String],

@@ -26,8 +26,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_mins(5);
 /// checkpoint.
 const IDLE_CHECK: Duration = Duration::from_secs(5);
 
-/// The number of attempts at a transaction that meets deadlocks, before the task restarts with a
-/// backoff.
+/// The maximum number of attempts at a target transaction that fails with a deadlock. After the
+/// last attempt, the task restarts with a backoff.
 const ATTEMPTS: u32 = 3;
 
 /// A group of queued records, with the semaphore permit that reserves their space in the writer's
@@ -210,9 +210,9 @@ impl Writer {
     /// Prepares a batch for writing. If an entry needs a schema change that must wait for earlier
     /// entries, the batch is split, and the later part is returned.
     ///
-    /// A schema change runs before its source transaction if no earlier record of that transaction
-    /// concerns the same table. Otherwise those records are written first. In MySQL they are also
-    /// committed.
+    /// A schema change normally runs before any record of its source transaction is written. If an
+    /// earlier record of that transaction is for the same table, the earlier records are written
+    /// first. In MySQL they are also committed.
     async fn prepare(&mut self, batch: &mut Vec<Entry>) -> Result<Vec<Entry>> {
         let mut end = batch.len();
         while let Some(at) = self.applier.bind_all(batch, self.is_open).await? {
@@ -281,10 +281,13 @@ impl Writer {
         stopped.map_or(Ok(()), Err)
     }
 
-    /// Runs the deferred checks of a PostgreSQL transaction that holds only `batch`. If the sink can
-    /// get past a violation, rolls the transaction back and returns the kind of constraint.
+    /// Checks the deferred constraints of a PostgreSQL transaction that contains only `batch`.
     ///
-    /// `immediate` has the kinds that were already checked for each row.
+    /// The sink can work around some violations, by postponing rows or suspending foreign keys. For
+    /// such a violation, this rolls the transaction back and returns the kind of constraint. Any
+    /// other violation is an error.
+    ///
+    /// `immediate` lists the kinds of constraint that were already checked for each row.
     async fn deferred_violation(
         &mut self,
         batch: &[Entry],
