@@ -1,4 +1,4 @@
-//! Fuzz targets (rule T5): one function per parser, run by `testing/fuzz`. Each accepts arbitrary
+//! Fuzz targets, one for each parser, which `testing/fuzz` runs. Each target accepts arbitrary
 //! bytes. A panic, or high memory use for a small input, is a bug.
 
 use bytes::Bytes;

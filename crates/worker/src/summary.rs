@@ -30,7 +30,8 @@ pub struct ConnectorSummary {
     pub skipped: u64,
     /// The Unix time in milliseconds at which a sink last skipped a record.
     pub last_skipped_ms: Option<i64>,
-    /// The Unix time in milliseconds at which a sink's target last took a record.
+    /// The Unix time in milliseconds at which a sink's target system last confirmed a record as
+    /// written.
     pub last_written_ms: Option<i64>,
     /// The topic with the descriptions of a source's tables.
     pub schema_topic: Option<String>,

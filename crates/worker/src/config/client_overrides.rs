@@ -1,6 +1,8 @@
-//! Classifies a connector's Kafka client overrides (KIP-458) as honoured, accepted without effect,
-//! or rejected. Kafka Connect's `connector.client.config.override.policy` has no counterpart: the
-//! same rules apply to all connectors.
+//! Classifies a connector's Kafka client overrides, such as `producer.override.linger.ms`, as
+//! honoured, accepted without effect, or rejected.
+//!
+//! The same rules apply to all connectors. Highwater has no equivalent of Kafka Connect's
+//! `connector.client.config.override.policy` (KIP-458).
 
 use highwater_connector::{ConfigDef, ConfigKey, IGNORED, Problem, nearest};
 
@@ -62,7 +64,8 @@ pub(crate) fn is_override(key: &str) -> bool {
     parted(key).is_some()
 }
 
-/// Returns true for the dead-letter keys. Every source accepts them, as in Kafka Connect.
+/// Returns true if `key` configures the dead-letter queue. Every source connector accepts these
+/// keys, as in Kafka Connect.
 pub(crate) fn is_of_dead_letters(key: &str) -> bool {
     key.starts_with("errors.deadletterqueue.") && is_key(&sink_keys(), key)
 }

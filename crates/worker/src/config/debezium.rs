@@ -43,10 +43,11 @@ pub(crate) fn is_chosen(properties: &Properties) -> bool {
     properties.contains_key(STORED) || given(properties) == Some(true)
 }
 
-/// Records in `properties` whether Debezium's defaults apply.
+/// Records in `properties` whether Debezium's default settings apply to the connector.
 ///
-/// An explicit `debezium.defaults` decides. Without that key, an updated connector keeps the choice
-/// in its `stored` configuration. A new connector with a Debezium class name follows `by_default`.
+/// If the user sets `debezium.defaults`, that value is used. Otherwise an existing connector keeps
+/// the value in its `stored` configuration, and a new connector with a Debezium class name gets the
+/// value `by_default`.
 pub(crate) fn choose(properties: &mut Properties, stored: Option<&Properties>, by_default: bool) {
     let earlier = stored.map_or(by_default && has_debezium_class(properties), is_chosen);
     match given(properties).unwrap_or(earlier) {
@@ -139,7 +140,9 @@ fn is_json(class: &str) -> bool {
 }
 
 /// Decides whether a source's records pass through transforms, through converters only, or directly
-/// to the log. They go directly if the source can itself write the same output as the converters.
+/// to the log.
+///
+/// The converters are bypassed if they would produce the same JSON that the source writes itself.
 pub(crate) fn path(properties: &Properties) -> RecordPath {
     let is_direct = |role| {
         let is_plain = |(name, value): (String, String)| {

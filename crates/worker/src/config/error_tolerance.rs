@@ -1,4 +1,7 @@
-//! Decides how to handle a record that cannot be processed (KIP-298, KIP-610). Performs no I/O.
+//! Decides whether a record that cannot be processed is retried, is skipped or fails the task.
+//!
+//! The decision follows Kafka Connect's `errors.*` settings (KIP-298, KIP-610). This module
+//! performs no I/O.
 
 use std::time::Duration;
 
@@ -105,8 +108,9 @@ impl ErrorTolerance {
     }
 }
 
-/// Adds `errors.tolerance=all` to the remedy of an error that stops a task at a record. The hint is
-/// added only here, so that dead letters never contain it.
+/// Appends the advice to set `errors.tolerance=all` to a non-retriable error about one record.
+///
+/// Call this only when the error stops the task, so that the advice never appears in a dead letter.
 pub(crate) fn or_tolerated(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Never {
         error.remedy.push_str("; or set errors.tolerance=all to skip such records");

@@ -1,4 +1,5 @@
-//! Exactly-once settings of a source (KIP-618), and the check that the worker can meet them.
+//! The settings for a source connector's exactly-once delivery, and the check that the worker
+//! supports them. The settings follow Kafka Connect (KIP-618).
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use highwater_kafka::TransactionSettings;
 use super::keys;
 use super::worker_config::ExactlyOnceSupport;
 
-/// Kafka Connect's `transaction.boundary`.
+/// The point at which an exactly-once source task commits its Kafka transaction
+/// (`transaction.boundary`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Boundary {
     /// Commit after each poll.

@@ -9,14 +9,14 @@ use crate::plugins::Properties;
 pub(crate) const NAME: &str = "name";
 /// Key of the connector's class.
 pub(crate) const CLASS: &str = "connector.class";
-/// Key of the required version of the connector class (KIP-891).
+/// Configuration key for the required version of the connector class.
 pub(crate) const PLUGIN_VERSION: &str = "connector.plugin.version";
 const RELOAD: &str = "config.action.reload";
 /// Key of the maximum number of tasks.
 pub(crate) const TASKS_MAX: &str = "tasks.max";
 pub(crate) const TASKS_MAX_ENFORCE: &str = "tasks.max.enforce";
-/// Key of the maximum time between a record's acknowledgement and the commit of its offset (rule
-/// P7).
+/// Configuration key for the maximum delay between Kafka's acknowledgement of a record and the
+/// commit of its source offset. The delay limits how many records a crash repeats.
 pub(crate) const FLUSH_INTERVAL: &str = "offset.flush.interval.ms";
 pub(crate) const DRAIN_TIMEOUT: &str = "task.shutdown.graceful.timeout.ms";
 pub(crate) const RETRY_TIMEOUT: &str = "errors.retry.timeout";
@@ -190,7 +190,7 @@ const ERROR_KEYS: &[ConfigKey] = &[
     ),
 ];
 
-/// Supported producer overrides. See `client_overrides`.
+/// The `producer.override.*` configuration keys that the worker implements.
 const SENDING_KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         MAX_RECORD,

@@ -1,5 +1,5 @@
-//! Masks passwords in configurations, and restores them when a client sends the mask back (rule
-//! A4).
+//! Replaces passwords with `********` in the configurations that the REST API returns. Restores the
+//! stored password when a client submits `********` as its value.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
 //! The worker's settings, and the configuration keys that it adds to every connector.
-//! Uses `plugins`, `secrets` and `telemetry`.
+//!
+//! This module may import only from `plugins`, `secrets` and `telemetry`.
 
 pub(crate) mod client_overrides;
 pub(crate) mod client_settings;

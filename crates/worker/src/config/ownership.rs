@@ -1,5 +1,5 @@
-//! Validates a connector's topic names, and detects two connectors that share a topic (rule R2) or
-//! a source resource.
+//! Validates a connector's topic names. Detects two connectors that would write the same topic or
+//! use the same source resource, such as a replication slot.
 
 use highwater_connector::{Claim, Problem, Routing, Topics};
 use highwater_kafka::{TOPIC_NAME_RULE, is_topic_name};
@@ -9,7 +9,7 @@ use super::keys;
 /// Prefix of the server's internal topics.
 pub(crate) const RESERVED: &str = "highwater.";
 
-/// Returns true if only the server and administrators may use the topic (rule A4).
+/// Returns true if the topic is internal, so that only the server and administrators may use it.
 pub(crate) fn is_internal(topic: &str) -> bool {
     topic.starts_with(RESERVED) || matches!(topic, "__consumer_offsets" | "__transaction_state")
 }
@@ -76,8 +76,8 @@ pub(crate) const fn key(topics: &Topics) -> &'static str {
     }
 }
 
-/// Finds a connector in `others` that already owns one of the topics in `wanted` (rule R2). Returns
-/// the connector's name and the conflicting topic.
+/// Finds a connector in `others` that already owns one of the topics in `wanted`. Returns the
+/// connector's name and the conflicting topic.
 pub(crate) fn owner<'a>(
     wanted: &Topics,
     mut others: impl Iterator<Item = (&'a str, &'a Topics)>,

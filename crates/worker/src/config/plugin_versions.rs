@@ -1,5 +1,5 @@
-//! Checks the plugin versions that a configuration requests (KIP-891). Each plugin has exactly one
-//! version.
+//! Checks the `*.plugin.version` settings of a connector against the installed plugins. Unlike
+//! Kafka Connect (KIP-891), Highwater has exactly one version of each plugin.
 
 use highwater_connector::Problem;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_net::Backoff;
 
-/// Delay before the first retry. The delay doubles with each attempt (KIP-298).
+/// Delay before the first retry. The delay doubles with each attempt, as in Kafka Connect.
 const FIRST: Duration = Duration::from_millis(300);
 
 /// The retry backoff of Kafka Connect (KIP-298). The delay starts at 300 ms and doubles with each

@@ -1,8 +1,9 @@
-//! `topic.creation.*`: settings for creating a source's missing topics (KIP-158).
+//! The `topic.creation.*` settings, with which the worker creates a source's missing topics as
+//! Kafka Connect does (KIP-158).
 //!
-//! A topic is created with the settings of the first group whose patterns match its name, or else
-//! those of the group `default`. A group's topic options are applied on top of the worker's
-//! defaults, and are not inherited from `default`.
+//! The settings are organized in named groups. A topic uses the first group whose patterns match
+//! its name, or else the group `default`. A group's topic options override the worker's defaults.
+//! No group inherits topic options from `default`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +31,10 @@ const MOST_GROUPS: usize = 64;
 /// Size limit of the compiled patterns of one key, in bytes.
 const LARGEST_PATTERNS: usize = 1 << 20;
 
-/// Default topic configuration. Retention counts from the append time, so that a snapshot of
-/// ten-year-old rows survives (rule L5).
+/// The default settings of a topic that the worker creates.
+///
+/// Retention is measured from the time a record is appended. Otherwise a snapshot of ten-year-old
+/// rows would be deleted at once.
 const DEFAULT_TOPIC_CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "delete"),
     ("message.timestamp.type", "LogAppendTime"),

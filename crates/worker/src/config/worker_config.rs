@@ -92,8 +92,8 @@ impl ExactlyOnceSupport {
     }
 }
 
-/// Whether the topics that each connector uses are tracked, and whether the list can be reset
-/// (KIP-558).
+/// Whether the worker records the topics that each connector uses, and whether a REST request can
+/// reset that list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TopicTracking {
     /// Topics are tracked, and the list can be reset.
@@ -160,7 +160,7 @@ impl DefaultConverters {
 }
 
 impl Default for DefaultConverters {
-    /// Returns the converters of the sample properties file for Kafka Connect's workers.
+    /// Returns the converters that Kafka Connect's sample worker configuration sets.
     fn default() -> Self {
         const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
         Self {
@@ -209,7 +209,8 @@ pub struct WorkerConfig {
     /// Compacted topic of statuses.
     pub status_topic: String,
     /// Maximum delay between Kafka's acknowledgement of a record and the storing of its source
-    /// offset (rule P7). A connector can override this value.
+    /// offset. The delay limits how many records a crash repeats. A connector can override this
+    /// value.
     pub offset_flush_interval: Duration,
     /// Time that a stopping task has to reach the end of a transaction, unless the connector
     /// overrides it.

@@ -9,7 +9,7 @@ use super::document::{self, Entry};
 use crate::config::keys;
 use crate::storage::TargetState;
 
-/// The JSON members that the response of `GET /connectors/NAME` has in addition to a connector's
+/// The JSON fields that `GET /connectors/NAME` returns but that are not part of a connector's
 /// definition.
 const REPORTED: [&str; 2] = ["tasks", "type"];
 
@@ -20,8 +20,8 @@ pub struct Declaration {
     pub name: String,
     /// The connector's configuration properties.
     pub properties: BTreeMap<String, String>,
-    /// Warnings about lines that were parsed as Kafka Connect parses them, but may have been meant
-    /// otherwise.
+    /// Warnings about ambiguous lines in the file. Each line was parsed as Kafka Connect parses it,
+    /// which may not be what its author intended.
     pub ambiguities: Vec<String>,
     /// The state in which the connector is created.
     pub(crate) target: TargetState,

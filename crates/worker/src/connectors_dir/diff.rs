@@ -1,9 +1,9 @@
-//! Computes the changes that bring connectors in line with a folder of connector files. Performs no
+//! Computes the changes that make the connectors match a folder of connector files. Performs no
 //! I/O.
 //!
-//! A connector that is created or updated from a file has a mark in the log. The mark names the
-//! file and says whether the folder created the connector. Only connectors that the folder created
-//! are deleted with their files.
+//! When a connector is created or updated from a file, the worker stores a record (`Mark`) in the
+//! log. The record names the file and says whether the file created the connector. Removing a file
+//! deletes its connector only if the file created it.
 
 use super::Declaration;
 use super::files::{FileState, FolderScan};

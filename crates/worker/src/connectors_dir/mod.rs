@@ -1,5 +1,8 @@
 //! Reads the directory of connector files and compares it with the stored connectors.
-//! `herder::reconciler` applies the difference. Uses `storage` and the folders below it.
+//! `herder::reconciler` applies the difference.
+//!
+//! This module may import only from `storage` and the lower layers listed in the crate
+//! documentation.
 
 pub(crate) mod declaration;
 mod diff;

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A unit of work that can be assigned to a worker.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Work {
-    /// The connector instance, which runs its checks and generates its task configurations.
+    /// The connector itself, as opposed to its tasks. It runs the connector's checks and generates
+    /// the task configurations.
     Connector(String),
     /// One task, by connector name and task ID.
     Task(String, u32),

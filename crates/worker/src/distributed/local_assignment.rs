@@ -1,4 +1,5 @@
-//! This worker's assignment: all work, or the part that its group assigned to it.
+//! The connectors and tasks that this worker runs. A standalone worker runs all of them, and a
+//! group member runs those that the leader assigned to it.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ pub(crate) enum LocalAssignment {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Membership {
     pub(crate) generation: i32,
-    /// The group's leader. `None` if its assignment could not be decoded.
+    /// The leader of the worker group. `None` if this worker could not decode the assignment that
+    /// the leader sent.
     pub(crate) leader: Option<Peer>,
     /// Whether this worker is the leader.
     pub(crate) leads: bool,

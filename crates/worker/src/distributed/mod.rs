@@ -1,5 +1,7 @@
-//! The assignment of work in a group of workers, and the group's messages. No I/O: `herder::group`
-//! joins the group. Uses `status`.
+//! The assignment of connectors and tasks to a group of workers, and the messages that the workers
+//! exchange.
+//!
+//! This module performs no I/O; `herder::group` joins the group. It imports from `status`.
 
 pub(crate) mod assignment;
 mod local_assignment;

@@ -230,7 +230,7 @@ fn of_still(herder: &Herder, name: &str, impact: Impact) -> Vec<Finding> {
     still.collect()
 }
 
-/// Reports transforms and predicates that have no effect (rule U5).
+/// Reports transforms and predicates that have no effect.
 fn of_transforms(herder: &Herder, name: &str) -> Option<Finding> {
     let (_, tasks) = herder.runners.statuses(name).0?;
     let mut warnings: BTreeSet<_> = tasks.values().flat_map(Status::transform_warnings).collect();
@@ -257,8 +257,8 @@ fn of_moves(herder: &Herder, name: &str) -> Option<Finding> {
     moved(&meters.flat_map(|meter| meter.moved.lock().clone()).collect())
 }
 
-/// Reports partitions in which a sink's offset was reset because it was out of range. A gap must
-/// never be silent (rule S3).
+/// Reports partitions in which a sink's offset was reset because it was out of range. The sink may
+/// have missed records, and the operator must be told.
 fn moved(moves: &BTreeMap<TopicPartition, Move>) -> Option<Finding> {
     let said = |(partition, Move { from, to, at }): (&TopicPartition, &Move)| {
         let gap = if to > from {

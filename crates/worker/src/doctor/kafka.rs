@@ -280,8 +280,8 @@ async fn of_clocks(herder: &Herder) -> Option<Finding> {
     worst.map(|(off, topic)| clock(off, &topic))
 }
 
-/// Returns the milliseconds by which the clock that wrote `appended` is ahead of the local clock
-/// (negative if behind), or `None` if the skew is within the limits.
+/// Returns how many milliseconds the broker's clock is ahead of the local clock (negative if
+/// behind), or `None` if the skew is acceptable. `appended` is the broker's timestamp of a record.
 fn clock_off(appended: i64, heard: Option<i64>, now: i64) -> Option<i64> {
     if appended < 0 {
         return None;

@@ -1,4 +1,6 @@
-//! Findings about connectors and the Kafka cluster, for `highwater doctor`. Can use every folder.
+//! Checks of the connectors and the Kafka cluster for `highwater doctor`.
+//!
+//! This module may import from every other module of the crate.
 
 pub(crate) mod connectors;
 pub(crate) mod kafka;

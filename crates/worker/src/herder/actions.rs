@@ -46,8 +46,8 @@ impl Herder {
         self.order_by(None, name, order, arguments).await
     }
 
-    /// Runs an operator action as [`Self::order`] does, and records `who` as the author of any
-    /// offset move.
+    /// Runs an operator action on a source connector. If the action moves the offset, the move
+    /// history names `who` as the author. See [`Self::order`] for the steps.
     pub(crate) async fn order_by(
         &self,
         who: Option<String>,

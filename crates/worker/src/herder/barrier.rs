@@ -1,4 +1,5 @@
-//! Waits until a source has written everything that was committed before a request (rule U7).
+//! Handles barrier requests. A barrier request waits until a source connector has written every
+//! change that its database committed before the request.
 
 use std::time::Duration;
 
@@ -36,8 +37,8 @@ pub(crate) enum BarrierState {
         stale_tables: Vec<StaleTable>,
     },
     Waiting {
-        /// The ticket with which the caller can continue to wait. `None` while the task is not on
-        /// this worker.
+        /// The identifier of this barrier request, which the caller sends again to continue
+        /// waiting. `None` while the task is not on this worker.
         ticket: Option<Ticket>,
         activity: String,
     },

@@ -22,7 +22,8 @@ use crate::plugins::{Properties, silent};
 use crate::status::{State, Status};
 use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records};
 
-/// Time beyond the drain timeout that a request waits for a connector to stop.
+/// Extra time that a request waits for a connector to stop, in addition to the time that its tasks
+/// have to finish their transactions (the drain timeout).
 const END_GRACE: Duration = Duration::from_secs(10);
 
 /// Maximum time that a request waits for a connector to stop. The value leaves time to query the
@@ -271,8 +272,8 @@ impl Herder {
         drop(tokio::time::timeout(self.end_bound(name), settled).await);
     }
 
-    /// Waits until the status topic shows the connector as stopped. Other workers answer from that
-    /// topic, even for a connector that runs here.
+    /// Waits until the status topic shows the connector as stopped. Other workers answer status
+    /// requests from that topic, so they would otherwise still report the connector as running.
     async fn wait_until_said_stopped(&self, name: &str) {
         // Catch up first: the last status read so far may be from an earlier stop.
         if let Err(error) = self.read_statuses().await {

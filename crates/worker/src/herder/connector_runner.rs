@@ -49,8 +49,8 @@ pub(crate) struct Here {
 }
 
 impl Here {
-    /// Returns true if this worker runs only tasks and a connector instance that `portion` assigns
-    /// to it.
+    /// Returns true if `portion` assigns to this worker every task and connector instance that is
+    /// running here.
     pub(crate) fn is_within(&self, portion: &Portion) -> bool {
         let tasks = self.tasks.keys().all(|id| portion.has_task(*id));
         tasks && (!self.connector || portion.has_connector())
@@ -126,7 +126,8 @@ impl Handle {
         self.here.borrow().tasks.iter().map(|(id, line)| (*id, line.status())).collect()
     }
 
-    /// Subscribes to the parts of the connector that run on this worker.
+    /// Returns a channel that reports which of the connector's tasks and instance run on this
+    /// worker.
     pub(crate) fn watch_here(&self) -> watch::Receiver<Here> {
         self.here.clone()
     }

@@ -57,7 +57,8 @@ pub(crate) enum Refusal {
         /// The connection error.
         why: String,
     },
-    /// 421: the caller's login cannot be forwarded to the worker that must handle the request.
+    /// HTTP 421: the request must be forwarded to another worker, but the user's identity cannot be
+    /// passed on. Passing it on requires HTTPS with a client certificate.
     CallerUnknownThere {
         /// The URL of the worker that must handle the request.
         url: String,

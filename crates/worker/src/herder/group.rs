@@ -1,7 +1,8 @@
-//! Membership in the worker group (ADR 9).
+//! Keeps this worker a member of its worker group.
 //!
-//! All workers follow the same state topics, and the group's leader assigns the work. Work that
-//! moves is stopped by its owner, and assigned to the new owner in the next rebalance.
+//! All workers read the same state topics, and the group's leader assigns the connectors and tasks.
+//! To move a task, its current worker stops it, and the next rebalance assigns it to the new
+//! worker. ADR 9 explains the design.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -38,10 +39,12 @@ const READ_PAUSE: Duration = Duration::from_secs(1);
 /// has read.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// Time after which a join that no broker answers is reported and restarted.
+/// Timeout of a request to join the worker group. If no broker answers in this time, the worker
+/// reports the failure and tries again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The last rebalance as the leader saw it. Empty on other workers.
+/// The leader's record of the worker group's last rebalance. Empty on workers that are not the
+/// leader.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Round {
     /// The work that the workers owned when they joined.

@@ -1,5 +1,5 @@
-//! The worker's health check (KIP-1017): whether changes can proceed, whether the log responds, and
-//! which tasks make no progress.
+//! The worker's health check, `GET /health`. It reports whether configuration changes can proceed,
+//! whether the log responds, and which tasks make no progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

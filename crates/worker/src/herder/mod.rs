@@ -1,5 +1,9 @@
-//! Applies operators' changes, follows the state topics, takes part in the group, and keeps a runner
-//! for each connector on this worker. Uses every folder except `rest` and `doctor`.
+//! The herder, which coordinates the connectors on this worker.
+//!
+//! The herder applies operators' changes, reads the configuration and status topics, takes part in
+//! the worker group, and keeps a runner for each local connector.
+//!
+//! This module may import from every module except `rest` and `doctor`.
 
 mod actions;
 mod barrier;

@@ -1,4 +1,5 @@
-//! Changes of stored offsets at an operator's request (rule P8, KIP-875).
+//! Reads, changes and resets a connector's stored offsets for the REST path
+//! `/connectors/{name}/offsets`.
 
 use std::sync::Arc;
 
@@ -145,8 +146,8 @@ impl Herder {
         self.plan(name).map_err(Refusal::Invalid)
     }
 
-    /// Fences an exactly-once connector's tasks, so that a zombie task cannot overwrite the new
-    /// offset (KIP-618).
+    /// Fences the Kafka producers of an exactly-once connector's tasks. A task that is still
+    /// running on an unreachable worker then cannot overwrite the new offset.
     pub(crate) async fn fence(&self, plan: &Plan) -> Result<(), Refusal> {
         match plan.settings.delivery {
             Delivery::AtLeastOnce => Ok(()),

@@ -1,5 +1,8 @@
-//! The runners of this worker's connectors. The runners and the assignment change under one lock,
-//! so that work that was just revoked is never started.
+//! The set of runners on this worker. A runner is an async task that keeps one connector in its
+//! target state.
+//!
+//! One lock protects both the runners and the worker's assignment, so that a task that was just
+//! revoked is never started.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,8 +98,8 @@ impl Runners {
         }
     }
 
-    /// Returns, for each runner, the connector's name, a watch of its running parts, and its
-    /// assigned portion.
+    /// Returns one entry for each connector that has a runner. An entry has the connector's name, a
+    /// channel that reports what is running on this worker, and what is assigned to this worker.
     pub(crate) fn portions(&self) -> Vec<(String, watch::Receiver<Here>, Portion)> {
         let (kept, assignment) = (self.kept.lock(), self.shared.assignment.borrow());
         let portion = |(name, handle): (&String, &Handle)| {

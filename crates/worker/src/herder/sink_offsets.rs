@@ -1,5 +1,5 @@
-//! Reads and changes a sink's offsets, which are its consumer group's, in Kafka Connect's format
-//! (KIP-875).
+//! Reads and changes the offsets of a sink connector's consumer group. Requests and responses use
+//! the format of Kafka Connect's offsets API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

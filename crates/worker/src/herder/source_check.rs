@@ -1,4 +1,5 @@
-//! Asks a source for its findings, for the doctor and for a validation that connects.
+//! Runs a source connector's checks against its database, for `highwater doctor` and for validation
+//! requests with `connect=true`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -218,9 +218,11 @@ impl Herder {
     }
 }
 
-/// Reconciles the stored state after each assignment in which this worker is the leader. Runs in
-/// its own task, so that group membership continues while a change waits for an unresponsive
-/// source.
+/// Calls `Herder::lead` whenever this worker's assignment changes, so that a new leader repairs the
+/// stored task configurations and statuses.
+///
+/// Runs as a separate async task. The repair may wait for a change that an unresponsive source
+/// blocks, and group membership must continue meanwhile.
 async fn put_in_order(herder: Weak<Herder>, mut assignment: watch::Receiver<LocalAssignment>) {
     while assignment.changed().await.is_ok() {
         let Some(herder) = herder.upgrade() else { return };

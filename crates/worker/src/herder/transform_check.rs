@@ -1,5 +1,5 @@
-//! Checks a sink's transforms on create and update: against its converters, and on the newest records of
-//! its topics (rule U5).
+//! Checks a sink's transforms when the sink is created or updated. The transforms must suit the
+//! sink's converters, and are tried on the newest records of its topics.
 
 use std::time::Duration;
 

@@ -157,8 +157,8 @@ impl Herder {
         }
     }
 
-    /// Rejects a plan that would write an internal topic, or a topic that another connector owns
-    /// (rule R2).
+    /// Rejects a connector that would write an internal topic, or a topic that another connector
+    /// owns.
     fn check_owner(&self, plan: &Plan) -> Result<(), Vec<Problem>> {
         let Some(topics) = &plan.topics else { return Ok(()) };
         if let Some(topic) = ownership::internal(topics) {

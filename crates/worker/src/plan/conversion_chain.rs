@@ -35,7 +35,8 @@ struct RoleConverter {
     shape: Shape,
 }
 
-/// A connector's converters and transforms. It has no `Debug`, because options can be secrets.
+/// A connector's converters and transforms. The type does not implement `Debug`, because their
+/// options can contain secrets.
 pub(crate) struct ConversionChain {
     key: RoleConverter,
     value: RoleConverter,

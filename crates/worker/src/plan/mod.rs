@@ -1,5 +1,6 @@
 //! Turns a connector's configuration into validated, runnable plans for its tasks.
-//! Uses `config`, `secrets` and `plugins`.
+//!
+//! This module imports from `config`, `secrets` and `plugins`.
 
 mod conversion_chain;
 mod plan_cache;

@@ -67,10 +67,11 @@ impl SinkPipeline {
     }
 }
 
-/// Returns the `new` pipeline, or `old` if `new` is `None`.
+/// Returns the pipeline `new`, which was rebuilt with the current secrets, or `old` if nothing was
+/// rebuilt.
 ///
-/// `leads_to` returns the source, sink or topics that a pipeline uses. Fails if its result differs
-/// between the two pipelines.
+/// Fails if the two pipelines use a different source, sink or topics. `leads_to` extracts the value
+/// to compare from a pipeline.
 fn unmoved<T, U: PartialEq>(
     old: &Arc<T>,
     new: Option<T>,

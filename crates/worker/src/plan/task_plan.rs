@@ -144,7 +144,8 @@ impl Plan {
         self.tasks.iter().filter_map(TaskPlan::source).flat_map(SourcePipeline::readers).collect()
     }
 
-    /// Returns the first task's sink pipeline, which is representative of all. `None` for a source.
+    /// Returns the pipeline of a sink's first task, or `None` for a source. All tasks of a sink
+    /// have the same configuration.
     pub(crate) fn sink(&self) -> Option<&Arc<SinkPipeline>> {
         match self.tasks.first()? {
             TaskPlan::Sink(pipeline) => Some(pipeline),
@@ -308,7 +309,10 @@ fn multiply(
 }
 
 /// Adds `task.class` to a task configuration, derived from the connector class by Kafka Connect's
-/// naming convention. A Kafka Connect worker that later takes over the topic needs the key.
+/// naming convention.
+///
+/// Kafka Connect needs the key if it later replaces Highwater and reads the same configuration
+/// topic.
 fn with_task_class(mut properties: Properties, classes: &[&str]) -> Properties {
     if let Some(class) = classes.first() {
         let stem = class.strip_suffix("Connector").unwrap_or(class);

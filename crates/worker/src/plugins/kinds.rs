@@ -54,7 +54,8 @@ pub(crate) fn keys_of_converter(class: &str) -> Option<Vec<ConfigKey>> {
     Some(place.into_iter().chain(keys).collect())
 }
 
-/// The key with which Kafka Connect tells a converter its role. Highwater's converters ignore it.
+/// The setting with which Kafka Connect tells a converter whether it converts keys, values or
+/// headers. Highwater's converters ignore the setting.
 const CONVERTER_PLACE: ConfigKey = ConfigKey::new(
     "converter.type",
     KeyType::String,

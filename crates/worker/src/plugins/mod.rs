@@ -1,5 +1,7 @@
 //! The connector classes, converters and transforms that a worker can run, and a guard against
-//! panics in connector code. Uses no other folder.
+//! panics in connector code.
+//!
+//! This module must not import from other modules of the crate.
 
 pub(crate) mod kinds;
 pub(crate) mod panic_guard;

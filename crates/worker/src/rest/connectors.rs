@@ -168,8 +168,10 @@ pub(crate) struct Restart {
     only_failed: bool,
 }
 
-/// Handles a request to restart a connector. Without `includeTasks`, the only effect is that an
-/// invalid configuration is validated again, because the connector's code runs in its tasks.
+/// Handles a request to restart a connector.
+///
+/// All of a connector's code runs in its tasks. A request without `includeTasks` therefore restarts
+/// nothing, and only validates an invalid configuration again.
 pub(crate) async fn restart(
     State(herder): App,
     Segments(name): Segments<String>,

@@ -159,7 +159,8 @@ impl KeyDefinition {
         })
     }
 
-    /// Returns Kafka Connect's `value` object for the key, with its errors.
+    /// Returns the `value` object of a validation response for this key: the key's value,
+    /// recommended values and validation errors.
     pub(crate) fn value(&self, given: &Properties, problems: &[Problem]) -> Value {
         let text = given.get(&self.name).or(self.implied.as_ref()).or(self.default.as_ref());
         json!({

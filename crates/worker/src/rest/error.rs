@@ -70,7 +70,8 @@ impl Refusal {
         }
     }
 
-    /// Returns the error fields of rule U3: `code`, `what`, `kept` and `do`.
+    /// Returns the JSON fields that describe the error: its stable `code`, what happened (`what`),
+    /// which data is unaffected (`kept`), and the remedy (`do`).
     fn parts(&self) -> Value {
         let parts = |code: &str, kept: &str, remedy: &str| json!({ "code": code, "what": self.message(), "kept": kept, "do": remedy });
         match self {

@@ -1,5 +1,7 @@
-//! Forwards requests to the worker that must handle them: changes to the leader, and task restarts
-//! and barriers to the task's owner.
+//! Forwards a REST request to the worker that must handle it.
+//!
+//! Configuration changes go to the group's leader. Task restarts and requests to wait for a source
+//! to catch up go to the worker that runs the task.
 
 use std::sync::Arc;
 use std::time::Duration;

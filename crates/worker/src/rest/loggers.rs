@@ -1,5 +1,5 @@
-//! Handlers for the REST paths under `/admin/loggers`, which read and set log levels (KIP-495,
-//! KIP-976).
+//! Handlers for the REST paths under `/admin/loggers`, which read and set log levels as in Kafka
+//! Connect.
 
 use axum::Json;
 use axum::extract::State;

@@ -1,5 +1,7 @@
 //! Kafka Connect's REST API: routes, bodies, errors and forwarding to other workers.
-//! Uses `herder` and the folders below it.
+//!
+//! This module may import only from `herder` and the lower layers listed in the crate
+//! documentation.
 
 mod actions;
 mod barrier;

@@ -40,7 +40,7 @@ pub(crate) async fn list(State(herder): App, Params(query): Params<Listed>) -> J
     Json(plugins)
 }
 
-/// Query parameters of a request for a plugin's key definitions (KIP-891).
+/// Query parameters of a request for the definitions of a plugin's configuration keys.
 #[derive(Deserialize)]
 pub(crate) struct Wanted {
     #[serde(default)]

@@ -1,5 +1,6 @@
-//! References to secrets (`${file:…}`), their resolution, and the removal of secrets from messages.
-//! Uses `plugins`.
+//! Resolves references to secrets (`${file:…}`), and removes secrets from messages.
+//!
+//! This module may import only from `plugins`.
 
 pub(crate) mod providers;
 mod redact;

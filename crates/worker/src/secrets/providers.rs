@@ -1,4 +1,5 @@
-//! Resolves secret references from the allowed files and environment variables (rule A4).
+//! Resolves secret references. A reference can read only the files and environment variables that
+//! the server's settings allow.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -98,7 +99,8 @@ impl fmt::Debug for SecretProviders {
     }
 }
 
-/// A configuration with its secrets resolved. It deliberately has no `Debug`.
+/// A configuration with its secrets resolved. The type does not implement `Debug`, so that the
+/// secrets cannot be logged by accident.
 pub(crate) struct Resolved {
     pub(crate) properties: Properties,
     /// Removes the secrets from messages.

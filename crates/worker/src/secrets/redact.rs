@@ -18,7 +18,8 @@ const SHORT: usize = 3;
 /// line, such as a bracket, reveals nothing.
 const LINE: usize = 8;
 
-/// Masks a configuration's resolved secrets in text. It deliberately has no `Debug`.
+/// Masks a configuration's resolved secrets in text. The type does not implement `Debug`, so that
+/// the secrets cannot be logged by accident.
 #[derive(Clone, Default)]
 pub(crate) struct Redactor {
     /// The secrets, longest first, so that masking a substring does not leave the rest of a longer
@@ -27,7 +28,8 @@ pub(crate) struct Redactor {
 }
 
 impl Redactor {
-    /// Creates a redactor for these values, their lines, and the escaped forms of both.
+    /// Creates a redactor that masks each of `values` and the individual lines of multi-line
+    /// values. Their escaped forms are masked too.
     pub(crate) fn of(values: impl IntoIterator<Item = String>) -> Self {
         let mut secrets: Vec<String> = values.into_iter().flat_map(|value| forms(&value)).collect();
         secrets.sort_by(|one, other| other.len().cmp(&one.len()).then_with(|| one.cmp(other)));
@@ -108,7 +110,8 @@ fn unquoted(message: &str) -> String {
     }
 }
 
-/// Returns the strings to mask for a value: the value, its lines, and the escaped forms of both.
+/// Returns the strings to mask for one secret: the whole value and its individual lines, each in
+/// plain and in escaped form.
 fn forms(value: &str) -> Vec<String> {
     let lines = value.lines().map(str::trim).filter(|line| line.len() >= LINE);
     let plain = std::iter::once(value.trim()).chain(lines);

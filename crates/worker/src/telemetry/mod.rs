@@ -1,4 +1,6 @@
-//! Metrics of connectors and tasks, and the interface for log levels. Uses no other folder.
+//! Metrics of connectors and tasks, and the interface for log levels.
+//!
+//! This module must not import from other modules of the crate.
 
 pub(crate) mod counters;
 pub(crate) mod loggers;

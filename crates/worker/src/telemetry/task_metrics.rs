@@ -97,21 +97,23 @@ pub(crate) struct TargetWait {
     /// The time at which the sink's target stopped making progress on waiting records. It is reset
     /// when the target confirms a record or does other work, and when the sink waits deliberately.
     pub(crate) stalled_since: Level,
-    /// The time since which the same record has been retried. The target may be confirming others.
+    /// The time since which the sink has been retrying one record. The target system may be
+    /// confirming other records meanwhile.
     pub(crate) stuck_since: Level,
     /// Whether the sink is retrying a write.
     pub(crate) is_failing: AtomicBool,
 }
 
 impl TargetWait {
-    /// Notes that records are waiting.
+    /// Notes that a sink has records that its target system has not yet confirmed.
     pub(crate) fn begin(&self, now: i64) {
         for since in [&self.unconfirmed_since, &self.stalled_since] {
             since.set(since.get().or(Some(now)));
         }
     }
 
-    /// Notes that the target has confirmed a record, or that none is waiting.
+    /// Notes that the sink's target system has confirmed a record, or that no record awaits
+    /// confirmation.
     pub(crate) fn end(&self) {
         self.unconfirmed_since.set(None);
         self.stalled_since.set(None);
@@ -131,7 +133,8 @@ impl TargetWait {
 pub(crate) struct TaskMetrics {
     /// True for a sink task, false for a source task.
     pub(crate) is_sink: AtomicBool,
-    /// Records that the log has acknowledged, or the sink's target confirmed.
+    /// The number of records that the log has acknowledged (for a source) or that the target system
+    /// has confirmed (for a sink).
     pub(crate) records: Count,
     /// Bytes of keys, values and headers of records sent to the log, or confirmed by the sink's target.
     pub(crate) bytes: Count,
@@ -140,7 +143,7 @@ pub(crate) struct TaskMetrics {
     pub(crate) batches: Count,
     /// The time of the last acknowledged or confirmed record, in Unix milliseconds.
     pub(crate) last_record: Level,
-    /// Records of a sink's partitions that its target has not confirmed.
+    /// The number of records in a sink's partitions that its target system has not yet confirmed.
     pub(crate) lag_records: Level,
     /// The time at which a sink's poll loop last measured the lag, in Unix milliseconds.
     pub(crate) measured: Level,

@@ -40,13 +40,14 @@ pub(crate) enum Put {
 /// The contents and scripted behaviour of the fake sink's external system.
 #[derive(Default)]
 pub(crate) struct Shelf {
-    /// The durable offsets, including duplicates.
+    /// The offsets of the records that the fake sink has stored durably, by partition. A record
+    /// that was stored twice appears twice.
     pub(crate) durable: BTreeMap<TopicPartition, Vec<i64>>,
     /// The results of the next calls of `put`. Afterwards, `put` accepts everything.
     pub(crate) script: VecDeque<Put>,
     /// While true, the fake sink accepts records but does not make them durable.
     pub(crate) soft: bool,
-    /// A rewind to request in the next `open`.
+    /// The partition and offset to which the fake sink asks to rewind when `open` is next called.
     pub(crate) rewind: Option<(TopicPartition, i64)>,
     /// The offsets of all records passed to `put`, whether accepted or not.
     pub(crate) given: Vec<i64>,
@@ -169,7 +170,7 @@ impl SinkTask for ShelfTask {
     }
 }
 
-/// A log with a topic to read, and a sink for it.
+/// A test fixture with a log, an input topic and a fake sink that reads the topic.
 pub(crate) struct Rig {
     pub(crate) cluster: Cluster,
     pub(crate) shelves: Shelves,

@@ -37,8 +37,10 @@ impl Direction {
     }
 }
 
-/// Formats and compares the offsets of one connector. Holds the source connector that interprets
-/// them, or `None` for a sink or an invalid configuration.
+/// A helper that formats and compares the offsets of one connector.
+///
+/// The field is the source connector that interprets the offsets. It is `None` for a sink or an
+/// invalid configuration.
 pub(super) struct Describer(Option<Arc<dyn SourceConnector>>);
 
 impl Describer {

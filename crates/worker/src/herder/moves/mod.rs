@@ -1,7 +1,9 @@
-//! Plans, applies and records moves of a connector's offsets (rule P8).
+//! Previews and applies an operator's change of a connector's offsets (a move), and records the
+//! move in a history.
 //!
-//! `source` and `sink` find the consequences, with `log_scan` for the counts. `proposal` and
-//! `description` put them into words.
+//! The modules `source` and `sink` determine which records a move repeats or skips, and `log_scan`
+//! counts those records. The modules `proposal` and `description` format the result for the
+//! operator.
 
 mod description;
 mod log_scan;
@@ -35,7 +37,8 @@ const MAX_PARTITIONS: usize = 1000;
 /// The operator's approval of a planned offset move.
 #[derive(Clone, Debug)]
 pub(crate) struct Approval {
-    /// The hash that identifies the plan which the operator approved.
+    /// The hash from the preview of the offset move. It identifies the preview that the operator
+    /// approved.
     pub(crate) hash: String,
     /// The text with which the operator confirms that the offset move may skip records.
     pub(crate) allow_skip: Option<String>,

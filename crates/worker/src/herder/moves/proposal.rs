@@ -10,7 +10,8 @@ use super::description::{Describer, Direction};
 use crate::status::error_json;
 use crate::storage::PartitionMove;
 
-/// The length of each half of a plan's hash, in hexadecimal digits.
+/// The number of hexadecimal digits in each of the two digests that form the hash of an offset
+/// move's preview.
 const HALF: usize = 8;
 
 /// Maximum number of partitions whose explanations are shown for one count of repeated or skipped
@@ -172,8 +173,8 @@ impl Proposal {
         refused.is_none().then(|| format!("{}{}", self.basis, digest(outcome)))
     }
 
-    /// Returns true if `hash` belongs to a plan that was made before the latest offset move or
-    /// configuration change.
+    /// Returns true if `hash` comes from a preview that was created before the connector's latest
+    /// offset move or configuration change.
     pub(super) fn has_other_basis(&self, hash: &str) -> bool {
         let is_hash = hash.len() == 2 * HALF && hash.bytes().all(|it| it.is_ascii_hexdigit());
         is_hash && !hash.starts_with(&self.basis)

@@ -67,8 +67,10 @@ impl Target {
     }
 
     /// Returns the position to which one partition is moved, or `None` if the partition is not
-    /// moved. `is_started` is true if a task has stored the partition's offset since the `last`
-    /// move.
+    /// moved.
+    ///
+    /// `last` is the connector's previous offset move. `is_started` is true if a task has stored
+    /// the partition's offset since that move.
     pub(super) fn of(
         &self,
         partition: &SourcePartition,

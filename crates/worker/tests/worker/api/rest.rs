@@ -1,4 +1,5 @@
-//! Kafka Connect's response formats, status codes and error bodies, except for offsets.
+//! Tests that the REST API has Kafka Connect's response formats, status codes and error bodies. The
+//! offset routes are tested in `rest_offsets`.
 
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! `GET|PATCH|DELETE /connectors/{name}/offsets` (KIP-875, rule P8).
+//! Tests of reading, changing and resetting offsets with `GET`, `PATCH` and `DELETE` on
+//! `/connectors/{name}/offsets`.
 
 use highwater_connector::OffsetDecision;
 use reqwest::Method;

@@ -1,5 +1,5 @@
 //! Tests that a secret referenced in a configuration is resolved only where it is used, and is
-//! never stored or shown (rule A4).
+//! never stored or shown.
 
 use std::fs;
 use std::path::{Path, PathBuf};

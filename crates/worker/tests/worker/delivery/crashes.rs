@@ -1,5 +1,5 @@
-//! Tests of delivery across worker crashes (rule P1). No record is lost, and only the records after
-//! the last stored offset are sent again.
+//! Tests of delivery across worker crashes. No record is lost, and only the records after the last
+//! stored offset are sent again.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::support::gate::Gate;
 use crate::support::source::{EventPosition, Server, events_before};
 use crate::support::trail::{self, Row};
 
-/// Returns the number of worker runs in one test. `HW_CASES` scales it (rule T2).
+/// Returns the number of times that one test starts a worker. The environment variable `HW_CASES`
+/// scales the number.
 fn lives() -> u64 {
     highwater_testkit::rounds(20).into()
 }

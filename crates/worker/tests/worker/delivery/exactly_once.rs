@@ -1,4 +1,4 @@
-//! Exactly-once sources (KIP-618): after any crash, `read_committed` consumers see each event once.
+//! Tests of exactly-once sources: after any crash, `read_committed` consumers see each event once.
 
 use std::time::Duration;
 
@@ -265,7 +265,8 @@ async fn zombie_task_is_fenced_before_the_offset_is_changed() {
     life.worker.shutdown().await;
 }
 
-/// Returns the writer of a zombie task, with an open transaction.
+/// Returns a Kafka writer with an open transaction. It simulates an old task that is still running
+/// after it was replaced.
 async fn zombie(bench: &Bench, id: &str) -> Box<dyn Writer> {
     let timeout = Duration::from_secs(60);
     let transactions = Some(TransactionSettings { id: id.to_owned(), timeout });

@@ -1,5 +1,5 @@
-//! Tests whether a starting connector keeps the generation id of its records, or creates and stores
-//! a new one (rule P4).
+//! Tests whether a starting connector keeps its generation id or stores a new one. Consumers detect
+//! duplicates only among records with the same generation id.
 
 use highwater_connector::{GENERATION_HEADER, Generation, GenerationMark};
 use highwater_kafka::{OutgoingRecord, WriterSettings, at_least_once};

@@ -1,5 +1,5 @@
-//! Rule P2 at startup: the connector fails if the log has lost records that the stored offset
-//! relies on.
+//! Tests that a connector fails at startup if the log has lost records that were written before the
+//! stored source offset.
 
 use std::sync::Arc;
 

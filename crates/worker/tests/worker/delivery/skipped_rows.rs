@@ -1,4 +1,5 @@
-//! Rows that cannot be delivered, with and without `errors.tolerance=all` (rule R5).
+//! Tests of rows that cannot be delivered, with and without `errors.tolerance=all`. No row may be
+//! skipped silently.
 
 use std::sync::Arc;
 

@@ -337,7 +337,8 @@ pub(crate) fn written(name: &str, config: &Value) -> Vec<(String, Value)> {
     ]
 }
 
-/// Returns a configuration of the fake source with the trail `trail`.
+/// Returns a configuration of the fake source connector that writes its changes to the topic named
+/// by `trail`.
 pub(crate) fn config(trail: &str) -> Value {
     json!({ "connector.class": CLASS, "topic.prefix": trail })
 }

@@ -51,8 +51,8 @@ impl Clock {
         self.0.store(NORMAL, Ordering::Relaxed);
     }
 
-    /// Waits for a condition that must hold without the help of any timer longer than `limit`. The
-    /// clock runs twenty times slower meanwhile, so that a busy machine does not reach the limit.
+    /// Waits for `condition`, which must complete within `limit` on the test clock. The clock runs
+    /// twenty times slower meanwhile, so that a busy machine does not reach the limit.
     pub(crate) async fn before<T>(&self, limit: Duration, condition: impl Future<Output = T>) -> T {
         self.0.store(SLOW, Ordering::Relaxed);
         let found = timeout(limit, condition).await;

@@ -1,4 +1,4 @@
-//! Reads the trail and the offset records from the log.
+//! Reads the fake source's change topic and its offset records from the log.
 
 use highwater_connector::{
     GENERATION_HEADER, Generation, GenerationMark, HW_HEADER, Hw, SourceOffset, TAIL_HEADER, Tail,
