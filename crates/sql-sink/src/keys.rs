@@ -94,6 +94,13 @@ pub(crate) fn debezium() -> ConfigDef {
 }
 
 fn own() -> Vec<ConfigKey> {
+    let mut all = table_keys();
+    all.extend(value_keys());
+    all
+}
+
+/// Returns the keys that choose the target's tables, and how rows are written to them.
+fn table_keys() -> Vec<ConfigKey> {
     Vec::from(keys! {
         /// The URL of the target database: postgres://HOST:PORT/DATABASE or
         /// mysql://HOST:PORT/DATABASE. Any URL form that the highwater capture command accepts is
@@ -173,6 +180,12 @@ fn own() -> Vec<ConfigKey> {
         /// Whether the task stops instead of writing to a target table that appears to be the
         /// source table itself.
         "source.check.enabled": Boolean, Some("true"), Low;
+    })
+}
+
+/// Returns the keys that convert values, and the size of a batch.
+fn value_keys() -> Vec<ConfigKey> {
+    Vec::from(keys! {
         /// Whether fractional seconds are truncated to the precision of the target column. If
         /// false, a value with too many digits is rejected. Key columns are never truncated.
         "time.truncate.enabled": Boolean, Some("false"), Low;
