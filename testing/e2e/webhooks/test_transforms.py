@@ -69,7 +69,7 @@ class Transforms(HttpSinkTest):
         config = {"connector.class": "postgres", "name": self.name, "topic.prefix": self.name}
         config |= {"database.hostname": "127.0.0.1", "database.port": self.cluster.port}
         config |= {"database.user": "open", "database.dbname": "postgres"}
-        config |= {"errors.deadletterqueue.topic.name": "skipped"}
+        config |= {"errors.deadletterqueue.topic.name": "skipped", "errors.tolerance": "all", "topic.routing": "table"}
 
         def validated(settings: dict[str, str]) -> str:
             answer = self.server.rest("PUT", "/connector-plugins/postgres/config/validate", config | settings)
