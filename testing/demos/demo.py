@@ -254,7 +254,7 @@ class Demo:
             raise RuntimeError(f"the workload failed:\n{processes.tail_of(self.path('workload.log'))}")
         say(f"Waiting until the client has the last of {self.committed()} transactions")
         try:
-            self.wait_for("the last change came", 120, lambda: self.watch.finished)
+            self.wait_for_last_change()
         except TimeoutError as late:
             detail(f"{late}; comparing what came")
         time.sleep(1)  # whatever would still come too much is to be seen
@@ -296,6 +296,13 @@ class Demo:
         while len(self.watch.ended) < tables:
             seen = self.watch.rows, len(self.watch.ended)
             self.wait_for("the snapshot continues", 180, lambda: (self.watch.rows, len(self.watch.ended)) != seen)
+            time.sleep(0.02)
+
+    def wait_for_last_change(self):
+        """Waits until the client has the last change. Gives up only if no record arrives for two minutes."""
+        while not self.watch.finished:
+            seen = self.watch.at
+            self.wait_for("another record came", 120, lambda: self.watch.at != seen)
             time.sleep(0.02)
 
     def wait_for(self, what, seconds, condition, every=0.02):

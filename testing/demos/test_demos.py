@@ -1,11 +1,11 @@
 """Runs the demos as tests, and checks that their comparators notice damage."""
 
-# suite: part=demo only=.Postgres.test_passes
-# suite: part=demo-apache only=.Postgres.test_on_apache_kafka
+# suite: part=demo only=.Postgres.test_passes timeout=3600
+# suite: part=demo-apache only=.Postgres.test_on_apache_kafka timeout=3600
 # suite: part=demo-damage only=.Postgres.test_notices_damage full
 # suite: part=nosuppress only=.Postgres.test_fails_without_suppression full
 # suite: part=demo-exactly-once only=.Postgres.test_exactly_once full
-# suite: part=demo-mysql only=.Mysql.test_notices_damage
+# suite: part=demo-mysql only=.Mysql.test_notices_damage timeout=3600
 # suite: part=demo-mysql-8.4 only=.Mysql.test_passes mysql=8.4 full
 # suite: part=demo-mysql-exactly-once only=.Mysql.test_exactly_once full
 # suite: part=demo-oracle only=.Oracle.

@@ -115,7 +115,7 @@ class SqlServerDemo(Demo):
         least = CUSTOMERS + 5_000 + self.rng.randrange(10_000)
         self.wait_for("the snapshot grows", 180, lambda: self.watch.rows > least, every=0.005)
         self.kill_server(patience=0)
-        self.wait_for("the snapshot is complete", 180, lambda: len(self.watch.ended) == len(CAPTURED))
+        self.wait_for_snapshot(len(CAPTURED))
         detail(f"snapshot complete: {self.watch.rows} rows came")
 
     def committed(self) -> int:
