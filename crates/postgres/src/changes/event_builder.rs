@@ -45,7 +45,7 @@ use crate::tracking::attribution::SentRows;
 /// See rule P5 in `docs/reference/invariants.md`.
 pub(crate) const LANE: &str = "pg";
 
-/// The name that stands in for a table name when transaction metadata counts logical decoding
+/// The placeholder for the table name when transaction metadata counts logical decoding
 /// messages.
 const MESSAGES: &str = "LOGICAL_DECODING_MESSAGE";
 

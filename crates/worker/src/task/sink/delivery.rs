@@ -55,8 +55,8 @@ impl RunningSink {
         }
     }
 
-    /// Converts the waiting records with [`Self::prepare`], but returns early if the task is told
-    /// to stop. A slow schema registry therefore cannot delay the stop.
+    /// Converts the waiting records with [`Self::prepare`], but returns early if the task must
+    /// stop. A slow schema registry therefore cannot delay the stop.
     pub(crate) async fn prepare_or_stop(&mut self) -> Result<(), ConnectorError> {
         let mut stop = self.stop.clone();
         tokio::select! {

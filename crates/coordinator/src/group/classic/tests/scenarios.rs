@@ -203,7 +203,7 @@ fn a_commit_needs_its_generation_or_an_empty_group() {
 }
 
 /// A restarted static member keeps its generation and assignment, and its old member id is fenced
-/// (KIP-345). A restarted leader is told not to compute new assignments (KIP-814).
+/// (KIP-345). A restarted leader skips the computation of assignments (KIP-814).
 #[test]
 fn static_member_rejoins_without_a_rebalance() {
     let mut stage = Stage::new();
