@@ -40,6 +40,7 @@ MAY_USE = {
     "database": {"connector", "net"},
     "sql-sink": {"cdc", "connector", "data", "database"},
     "http-sink": {"cdc", "connector", "data", "net"},
+    "iceberg": {"cdc", "connector", "data", "net"},
     "verify": {"connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }

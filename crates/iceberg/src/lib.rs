@@ -1,0 +1,1 @@
+//! A sink that mirrors captured tables as Apache Iceberg tables.
