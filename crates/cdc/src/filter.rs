@@ -4,7 +4,8 @@ mod work_tables;
 
 use regex::{Regex, RegexBuilder};
 
-pub use work_tables::{Engine, WorkTable, work_table_notice};
+pub use highwater_connector::Dialect as Engine;
+pub use work_tables::{WorkTable, work_table_notice};
 
 /// Regular expressions, each of which must match a whole name.
 #[derive(Clone, Debug, Default)]

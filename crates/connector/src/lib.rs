@@ -34,6 +34,7 @@
 //! ```
 
 mod allowed_paths;
+mod dialect;
 mod error;
 mod finding;
 #[cfg(any(test, feature = "fuzz"))]
@@ -59,6 +60,7 @@ mod translation;
 mod url;
 
 pub use allowed_paths::{AllowedPaths, identity};
+pub use dialect::Dialect;
 pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
 pub use finding::{Finding, Severity};
 pub use generation::{GENERATION_HEADER, Generation, GenerationMark};

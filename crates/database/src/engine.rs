@@ -1,6 +1,8 @@
 //! The kinds of database, and how each quotes names and strings.
 
-/// The kind of database.
+use highwater_connector::Dialect;
+
+/// A kind of database that this crate can connect to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Engine {
     /// PostgreSQL.
@@ -13,8 +15,8 @@ impl Engine {
     /// Quotes an identifier.
     pub fn quoted(self, name: &str) -> String {
         match self {
-            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
-            Self::MySql => format!("`{}`", name.replace('`', "``")),
+            Self::Postgres => Dialect::Postgres.quote(name),
+            Self::MySql => Dialect::MySql.quote(name),
         }
     }
 

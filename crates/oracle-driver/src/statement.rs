@@ -85,7 +85,7 @@ impl Statement {
 /// Quotes an identifier, keeping its case. A name that contains a double quote matches no object,
 /// because Oracle does not allow such names.
 pub(crate) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
+    highwater_connector::Dialect::Oracle.quote(name)
 }
 
 /// Returns the quoted `OWNER.TABLE` name, without the container.

@@ -6,23 +6,14 @@
 
 use std::sync::LazyLock;
 
+use highwater_connector::Dialect;
 use regex::Regex;
 
 /// The maximum number of work tables that the status message lists by name.
 const NAMED: usize = 10;
 
-/// A database system. It determines which online rebuild tools' table names are recognized.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "product names")]
-pub enum Engine {
-    Postgres,
-    MySql,
-    SqlServer,
-    Oracle,
-}
-
 struct Convention {
-    engine: Engine,
+    dialect: Dialect,
     tool: &'static str,
     /// The schema that the tool works in, if it has its own.
     schema: Option<&'static str>,
@@ -32,8 +23,8 @@ struct Convention {
 }
 
 impl Convention {
-    const fn new(engine: Engine, tool: &'static str, pattern: &'static str) -> Self {
-        Self { engine, tool, schema: None, pattern }
+    const fn new(dialect: Dialect, tool: &'static str, pattern: &'static str) -> Self {
+        Self { dialect, tool, schema: None, pattern }
     }
 
     const fn within(self, schema: &'static str) -> Self {
@@ -42,7 +33,7 @@ impl Convention {
 }
 
 const CONVENTIONS: &[Convention] = {
-    use Engine::{MySql, Oracle, Postgres, SqlServer};
+    use Dialect::{MySql, Oracle, Postgres, SqlServer};
     &[
         Convention::new(Postgres, "pg_repack", r"(?:log|table)_\d+").within("repack"),
         Convention::new(Postgres, "pg_reorg", r"(?:log|table)_\d+").within("reorg"),
@@ -92,9 +83,9 @@ pub struct WorkTable<'a> {
 impl<'a> WorkTable<'a> {
     /// Returns the work table if `schema.table` is named like the temporary table of a known schema
     /// change tool. The match is case-sensitive.
-    pub fn recognize(engine: Engine, schema: &str, table: &'a str) -> Option<Self> {
+    pub fn recognize(dialect: Dialect, schema: &str, table: &'a str) -> Option<Self> {
         let applies = |convention: &Convention| {
-            convention.engine == engine && convention.schema.is_none_or(|own| own == schema)
+            convention.dialect == dialect && convention.schema.is_none_or(|own| own == schema)
         };
         PATTERNS.iter().filter(|(convention, _)| applies(convention)).find_map(
             |(convention, regex)| {
@@ -128,52 +119,52 @@ mod tests {
     use super::*;
     use crate::filter::Patterns;
 
-    fn recognize(engine: Engine, name: &str) -> Option<WorkTable<'_>> {
+    fn recognize(dialect: Dialect, name: &str) -> Option<WorkTable<'_>> {
         let (schema, table) = name.split_once('.').unwrap();
-        WorkTable::recognize(engine, schema, table)
+        WorkTable::recognize(dialect, schema, table)
     }
 
     #[test]
     fn work_tables_are_recognized() {
         assert_eq!(PATTERNS.len(), CONVENTIONS.len());
-        for (engine, names) in [
-            (Engine::Postgres, "repack.log_16384 repack.table_16384 s.pgosc_at_t_714a8b"),
-            (Engine::Postgres, "s.pgosc_st_t_714a8b s.pgosc_op_table_t"),
-            (Engine::MySql, "s._t_gho s._t_ghc s._t_20260101120000_del s.___t_new s._t_old"),
-            (Engine::MySql, "s.lhmn_t s.lhma_2026_01_02_03_04_05_000_t s._t_chkpnt s.__osc_chg_t"),
+        for (dialect, names) in [
+            (Dialect::Postgres, "repack.log_16384 repack.table_16384 s.pgosc_at_t_714a8b"),
+            (Dialect::Postgres, "s.pgosc_st_t_714a8b s.pgosc_op_table_t"),
+            (Dialect::MySql, "s._t_gho s._t_ghc s._t_20260101120000_del s.___t_new s._t_old"),
+            (Dialect::MySql, "s.lhmn_t s.lhma_2026_01_02_03_04_05_000_t s._t_chkpnt s.__osc_chg_t"),
             (
-                Engine::MySql,
+                Dialect::MySql,
                 "s._vt_hld_6ace8bcef73211ea87e9f875a4d24e90_20200915120410_ s.#sql-1_a",
             ),
-            (Engine::MySql, "s._6ace8bce_f732_11ea_87e9_f875a4d24e90_20200915120410_vrepl"),
-            (Engine::SqlServer, "dbo.tmp_ms_xx_t dbo.RG_Recovery_1_t"),
-            (Engine::Oracle, "S.MLOG$_T S.RUPD$_T S.SYS_JOURNAL_73001"),
+            (Dialect::MySql, "s._6ace8bce_f732_11ea_87e9_f875a4d24e90_20200915120410_vrepl"),
+            (Dialect::SqlServer, "dbo.tmp_ms_xx_t dbo.RG_Recovery_1_t"),
+            (Dialect::Oracle, "S.MLOG$_T S.RUPD$_T S.SYS_JOURNAL_73001"),
         ] {
             for name in names.split(' ') {
-                assert_eq!(recognize(engine, name).map(|it| it.original), Some(None), "{name}");
+                assert_eq!(recognize(dialect, name).map(|it| it.original), Some(None), "{name}");
             }
         }
     }
 
     #[test]
     fn a_common_name_depends_on_its_original() {
-        assert_eq!(recognize(Engine::SqlServer, "dbo.Tmp_t").unwrap().original, Some("t"));
-        assert_eq!(recognize(Engine::Postgres, "s.tmp_16384").unwrap().original, Some("16384"));
+        assert_eq!(recognize(Dialect::SqlServer, "dbo.Tmp_t").unwrap().original, Some("t"));
+        assert_eq!(recognize(Dialect::Postgres, "s.tmp_16384").unwrap().original, Some("16384"));
     }
 
     #[test]
     fn similar_names_are_ordinary_tables() {
-        for (engine, names) in [
-            (Engine::Postgres, "public.log_2026 repack.orders s._t_new s.tmp_2026 s.Tmp_t"),
+        for (dialect, names) in [
+            (Dialect::Postgres, "public.log_2026 repack.orders s._t_new s.tmp_2026 s.Tmp_t"),
             (
-                Engine::MySql,
+                Dialect::MySql,
                 "s.t_new s.t_old s._new s._t_news s._vt_settings s.lhma_t repack.log_1",
             ),
-            (Engine::SqlServer, "dbo.tmp_t dbo._t_old"),
-            (Engine::Oracle, "S.MLOG S.SYS_JOURNAL_ENTRIES"),
+            (Dialect::SqlServer, "dbo.tmp_t dbo._t_old"),
+            (Dialect::Oracle, "S.MLOG S.SYS_JOURNAL_ENTRIES"),
         ] {
             for name in names.split(' ') {
-                assert_eq!(recognize(engine, name), None, "{name}");
+                assert_eq!(recognize(dialect, name), None, "{name}");
             }
         }
     }

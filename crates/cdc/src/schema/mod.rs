@@ -13,9 +13,9 @@ pub mod topic;
 
 pub use declared::{Conversion, DeclaredType};
 pub use difference::{RemovalReason, SchemaAction, SchemaChange};
+pub use highwater_connector::Dialect;
 pub use history::{At, ObservedColumns, Resolved, SchemaHistory, new_id};
 pub use mask::{Hash, Mask};
-pub use statement::Dialect;
 pub use table::{ColumnSchema, Key, LogicalType, TableSchema};
 pub(crate) use table::{ConnectSchemas, JsonLayout};
 

@@ -1,46 +1,29 @@
 //! Writes a schema change as SQL, for sources that cannot deliver the original statement.
 
-use highwater_connector::{Column, name_parts};
+use highwater_connector::{Column, Dialect, name_parts};
 
 use super::{RemovalReason, SchemaAction, SchemaChange};
 
-/// The SQL dialect in which a DDL statement is generated from a schema change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the variants are the databases' names")]
-pub enum Dialect {
-    Postgres,
-    MySql,
-    SqlServer,
-    Oracle,
+/// Quotes the last two parts of a qualified table name. In Oracle, this omits the container name.
+fn quote_table(dialect: Dialect, qualified: &str) -> String {
+    let parts = name_parts(qualified);
+    quote_list(dialect, parts.iter().skip(parts.len().saturating_sub(2)), ".")
 }
 
-impl Dialect {
-    fn quote(self, name: &str) -> String {
-        match self {
-            Self::Postgres | Self::Oracle => format!("\"{}\"", name.replace('"', "\"\"")),
-            Self::MySql => format!("`{}`", name.replace('`', "``")),
-            Self::SqlServer => format!("[{}]", name.replace(']', "]]")),
-        }
-    }
+fn quote_list<'a>(
+    dialect: Dialect,
+    names: impl Iterator<Item = &'a String>,
+    separator: &str,
+) -> String {
+    names.map(|name| dialect.quote(name)).collect::<Vec<_>>().join(separator)
+}
 
-    /// Quotes the last two parts of a qualified table name. In Oracle, this omits the container
-    /// name.
-    fn table(self, qualified: &str) -> String {
-        let parts = name_parts(qualified);
-        self.list(parts.iter().skip(parts.len().saturating_sub(2)), ".")
-    }
-
-    fn list<'a>(self, names: impl Iterator<Item = &'a String>, separator: &str) -> String {
-        names.map(|name| self.quote(name)).collect::<Vec<_>>().join(separator)
-    }
-
-    /// Returns a column's SQL definition: its name and type. For MySQL and SQL Server, `not null`
-    /// is appended if the column is not nullable.
-    fn definition(self, column: &Column) -> String {
-        let is_required = !column.nullable && matches!(self, Self::MySql | Self::SqlServer);
-        let constraint = if is_required { " not null" } else { "" };
-        format!("{} {}{constraint}", self.quote(&column.name), column.source_type)
-    }
+/// Returns a column's SQL definition: its name and type. For MySQL and SQL Server, `not null` is
+/// appended if the column is not nullable.
+fn column_definition(dialect: Dialect, column: &Column) -> String {
+    let is_required = !column.nullable && matches!(dialect, Dialect::MySql | Dialect::SqlServer);
+    let constraint = if is_required { " not null" } else { "" };
+    format!("{} {}{constraint}", dialect.quote(&column.name), column.source_type)
 }
 
 impl SchemaChange {
@@ -49,7 +32,7 @@ impl SchemaChange {
     ///
     /// Changes that cannot be expressed as a statement are described in a trailing SQL comment.
     pub fn statement(&self, dialect: Dialect) -> String {
-        let table = dialect.table(&self.table);
+        let table = quote_table(dialect, &self.table);
         let mut script = Script { change: self, dialect, table, sql: vec![], remarks: vec![] };
         let mut renames = Vec::new();
         for action in &self.actions {
@@ -99,11 +82,12 @@ impl Script<'_> {
             }
             SchemaAction::TableDropped => self.sql.push(format!("DROP TABLE {table}")),
             SchemaAction::PartitionDetached { parents } => {
-                let parent = parents.first().map(|parent| dialect.table(&parent.table));
+                let parent = parents.first().map(|parent| quote_table(dialect, &parent.table));
                 self.remarks.extend(parent.map(|name| format!("{table} was detached from {name}")));
             }
             SchemaAction::PartitionAttached => {
-                let parent = self.change.parents.first().map(|parent| dialect.table(&parent.table));
+                let parent =
+                    self.change.parents.first().map(|parent| quote_table(dialect, &parent.table));
                 self.remarks.extend(parent.map(|name| format!("{table} was attached to {name}")));
             }
             SchemaAction::ColumnRemoved { name, reason: RemovalReason::Excluded, .. } => {
@@ -124,7 +108,7 @@ impl Script<'_> {
                 self.remarks.push(format!("{table} no longer has a record key"));
             }
             SchemaAction::KeyChanged { to, .. } => {
-                self.alter(&format!("ADD PRIMARY KEY ({})", dialect.list(to.iter(), ", ")));
+                self.alter(&format!("ADD PRIMARY KEY ({})", quote_list(dialect, to.iter(), ", ")));
             }
             SchemaAction::ColumnsReordered => {
                 self.remarks.push(format!("the columns of {table} have another order"));
@@ -144,9 +128,9 @@ impl Script<'_> {
     fn create_table(&mut self) {
         let (dialect, columns) = (self.dialect, &self.change.columns);
         let mut parts: Vec<String> =
-            columns.iter().map(|column| dialect.definition(column)).collect();
+            columns.iter().map(|column| column_definition(dialect, column)).collect();
         let key = columns.iter().filter(|column| column.key).map(|column| &column.name);
-        let key = dialect.list(key, ", ");
+        let key = quote_list(dialect, key, ", ");
         if !key.is_empty() {
             parts.push(format!("PRIMARY KEY ({key})"));
         }
@@ -156,11 +140,13 @@ impl Script<'_> {
     fn rename_table(&mut self, from: &str, to: &str) {
         let dialect = self.dialect;
         let (old, new) = (name_parts(from), name_parts(to));
-        let mut current = dialect.table(from);
+        let mut current = quote_table(dialect, from);
         let ([.., old_schema, old_name], [.., schema, name], false) =
             (&old[..], &new[..], dialect == Dialect::MySql)
         else {
-            return self.sql.push(format!("RENAME TABLE {current} TO {}", dialect.table(to)));
+            return self
+                .sql
+                .push(format!("RENAME TABLE {current} TO {}", quote_table(dialect, to)));
         };
         if old_schema != schema {
             let schema = dialect.quote(schema);
@@ -203,7 +189,7 @@ impl Script<'_> {
 
 /// Returns the `ALTER TABLE` clause that adds a column, or changes its type or nullability.
 fn column_clause(dialect: Dialect, action: &SchemaAction, column: &Column) -> String {
-    let (name, definition) = (dialect.quote(&column.name), dialect.definition(column));
+    let (name, definition) = (dialect.quote(&column.name), column_definition(dialect, column));
     match (action, dialect) {
         (SchemaAction::ColumnAdded { .. }, Dialect::Postgres | Dialect::MySql) => {
             format!("ADD COLUMN {definition}")

@@ -3,6 +3,7 @@
 //! These statements have not been run against a real server. Each query therefore follows one from
 //! a production connector: Debezium's `SqlServerConnection.java`, or Estuary's `source-sqlserver`.
 
+use highwater_connector::Dialect;
 use tiberius::ColumnData;
 
 use crate::offset::{Lsn, RowKey};
@@ -151,7 +152,7 @@ pub(crate) const TEXT_LIMIT: &str = "SELECT CAST(value_in_use AS int) FROM sys.c
     WHERE name = 'max text repl size (B)'";
 
 pub(crate) fn quoted(name: &str) -> String {
-    format!("[{}]", name.replace(']', "]]"))
+    Dialect::SqlServer.quote(name)
 }
 
 fn literal(text: &str) -> String {
