@@ -36,6 +36,7 @@
 #[doc(hidden)]
 pub mod mutants;
 
+pub mod baseline;
 mod change;
 pub mod columns;
 pub mod debezium;

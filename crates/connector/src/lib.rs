@@ -92,7 +92,7 @@ pub use record::{
     ValueRecord,
 };
 pub use sink::{
-    LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    Begin, LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
     SinkRecord, SinkTask,
 };
 pub use source::{

@@ -105,6 +105,20 @@ pub struct SinkProgress {
     pub is_holding: bool,
 }
 
+/// The place at which a new sink starts to read a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Begin {
+    /// The oldest retained record, unless the consumer's `auto.offset.reset` says otherwise.
+    #[default]
+    Earliest,
+    /// The end of the partition.
+    Now,
+    /// The newest complete snapshot of each table. The topic must be a database source's trail.
+    Snapshot,
+    /// `Snapshot` on a trail whose first records were deleted, and `Earliest` otherwise.
+    Complete,
+}
+
 /// A sink plugin. One instance serves all connectors of its class, so methods receive the
 /// configuration as an argument. The synchronous methods must not contact the target system.
 #[async_trait]
@@ -259,6 +273,12 @@ pub trait SinkTask: Send {
     /// If the sink cannot handle the partitions. The run then ends.
     async fn open(&mut self, _partitions: &SinkOffsets) -> Result<(), ConnectorError> {
         Ok(())
+    }
+
+    /// Returns the place at which to start a partition. The worker calls this after [`Self::open`].
+    /// A committed offset, or a rewind by the sink, takes precedence.
+    fn begin(&self, _partition: &TopicPartition) -> Begin {
+        Begin::Earliest
     }
 
     /// Returns true if the sink decodes this record's bytes itself, from [`SinkRecord::original`].

@@ -88,12 +88,15 @@ impl FromStr for Grant {
         let operation = match words.next().ok_or_else(|| wrong("is empty"))? {
             "all" => None,
             word => Some(Operation::named(word).ok_or_else(|| {
-                wrong("must begin with all, read, write, create, delete, alter, describe, alter-configs or describe-configs")
+                wrong("must begin with all, read, snapshot, write, create, delete, alter, describe, alter-configs or describe-configs")
             })?),
         };
         let kind = words.next().and_then(Kind::named).ok_or_else(|| {
             wrong("must name a topic, group, transactional-id, connector, stream, table, column, or the cluster")
         })?;
+        if operation == Some(Operation::Snapshot) && kind != Kind::Stream {
+            return Err(wrong("must name a stream, because snapshot applies only to streams"));
+        }
         let mut name = words.next();
         if words.next().is_some() {
             let quoted = text.trim_end().strip_suffix('"').and_then(|it| it.split_once('"'));
@@ -147,6 +150,7 @@ mod tests {
             "write topic shop.*",
             "create cluster",
             "read group a",
+            "snapshot stream orders",
             "write transactional-id app-*",
             "read column public.orders.price",
             r#"alter connector "my  shop*""#,
@@ -163,6 +167,7 @@ mod tests {
             ("eat topic a", "must begin"),
             ("read", "must name"),
             ("read tpoic a", "must name"),
+            ("snapshot topic a", "only to streams"),
             ("read topic", "needs a name"),
             ("read topic a b", "after the name"),
             ("create cluster a", "only one cluster"),

@@ -25,10 +25,12 @@ pub enum Operation {
     AlterConfigs = 11,
     /// Get a producer id without a transactional id.
     IdempotentWrite = 12,
+    /// Make a source read a stream's tables for a new consumer. Kafka has no such operation.
+    Snapshot = 30,
 }
 
 impl Operation {
-    /// All operations, with their names in grants.
+    /// Kafka's operations, with their names in grants.
     pub const ALL: [(Self, &'static str); 10] = [
         (Self::Read, "read"),
         (Self::Write, "write"),
@@ -48,8 +50,12 @@ impl Operation {
         self as u32
     }
 
+    fn names() -> impl Iterator<Item = (Self, &'static str)> {
+        Self::ALL.into_iter().chain([(Self::Snapshot, "snapshot")])
+    }
+
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(operation, _)| operation)
+        Self::names().find(|(_, known)| *known == name).map(|(operation, _)| operation)
     }
 
     /// Returns true if permission for this operation implies permission for `other`, as in Kafka.
@@ -74,7 +80,7 @@ impl Operation {
 
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let found = Self::ALL.into_iter().find(|(operation, _)| operation == self);
+        let found = Self::names().find(|(operation, _)| operation == self);
         f.write_str(found.map_or("", |(_, name)| name))
     }
 }

@@ -59,6 +59,7 @@ fn steers(operation: Operation, resource: Resource<'_>) -> bool {
         Kind::Connector => operation == Alter,
         // A stream's configuration controls what its readers see, so it is also for administrators
         // only.
-        Kind::Stream | Kind::TransactionalId | Kind::Table | Kind::Column => false,
+        Kind::Stream => operation == Operation::Snapshot,
+        Kind::TransactionalId | Kind::Table | Kind::Column => false,
     }
 }

@@ -1,0 +1,168 @@
+//! Finds each table's newest complete snapshot in a trail.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{Filter, is_baseline};
+use crate::decode::{ChangeEvent, Operation};
+use crate::schema::SchemaAction;
+
+/// The place at which a new consumer starts.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Start {
+    /// The first offset to read.
+    pub offset: i64,
+    /// The filter to apply from there on.
+    pub filter: Filter,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Begin {
+        is_baseline: bool,
+    },
+    End,
+    /// The name ceased to mean the table that it meant, so its earlier records are void.
+    Void,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    offset: i64,
+    kind: Kind,
+}
+
+/// The start that one table's marks allow.
+struct TableStart {
+    offsets: Range<i64>,
+    /// Whether a consumer that starts here ends with all rows.
+    is_complete: bool,
+}
+
+/// The snapshot marks, renames and drops in the retained part of a trail.
+#[derive(Clone, Debug, Default)]
+pub struct SnapshotIndex {
+    marks: BTreeMap<String, Vec<Mark>>,
+    next: i64,
+}
+
+impl SnapshotIndex {
+    /// Returns the first offset that the index has not seen.
+    pub const fn next_offset(&self) -> i64 {
+        self.next
+    }
+
+    /// Notes that the index has seen every record before `next`.
+    pub fn advance(&mut self, next: i64) {
+        self.next = self.next.max(next);
+    }
+
+    /// Forgets the records that retention has deleted.
+    pub fn forget_before(&mut self, log_start: i64) {
+        self.advance(log_start);
+        self.marks.retain(|_, marks| {
+            marks.retain(|mark| mark.offset >= log_start);
+            !marks.is_empty()
+        });
+    }
+
+    /// Adds the trail's next record. A record that the index has seen is ignored.
+    pub fn observe(
+        &mut self,
+        offset: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[(String, Bytes)],
+    ) {
+        let is_new = offset >= self.next;
+        self.advance(offset + 1);
+        // Marks and DDL have no key, and are JSON whatever the converter.
+        if !is_new || key.is_some() {
+            return;
+        }
+        let Ok(event) = ChangeEvent::decode(offset, key, value, headers) else { return };
+        let Some(table) = event.qualified_table() else { return };
+        let mut add = |table: &str, kind| {
+            self.marks.entry(table.to_owned()).or_default().push(Mark { offset, kind });
+        };
+        match event.operation {
+            Operation::SnapshotBegin => {
+                add(table, Kind::Begin { is_baseline: is_baseline(headers) })
+            }
+            Operation::SnapshotEnd => add(table, Kind::End),
+            Operation::Ddl => voided_names(&event).iter().for_each(|name| add(name, Kind::Void)),
+            _ => {}
+        }
+    }
+
+    /// Returns the start of a new consumer of `tables`.
+    ///
+    /// # Errors
+    /// The tables of which the trail holds no usable snapshot.
+    pub fn start(&self, tables: &[String]) -> Result<Start, Vec<String>> {
+        let (mut offset, mut missing) = (self.next, Vec::new());
+        for table in tables {
+            let start = self.marks.get(table).and_then(|marks| table_start(marks, self.next));
+            match start.filter(|start| start.is_complete) {
+                Some(start) => offset = offset.min(start.offsets.start),
+                None => missing.push(table.clone()),
+            }
+        }
+        if !missing.is_empty() {
+            return Err(missing);
+        }
+        // Consumers that start between the same two marks get equal filters.
+        let ends = self.marks.values().filter_map(|marks| Some(marks.last()?.offset + 1));
+        Ok(Start { offset, filter: self.filter(ends.max().unwrap_or(0)) })
+    }
+
+    /// Returns the filter with this [`Filter::until`]. The index must have seen the records from
+    /// the consumer's next offset up to `until`.
+    pub fn filter(&self, until: i64) -> Filter {
+        let starts = self
+            .marks
+            .iter()
+            .filter_map(|(table, marks)| Some((table.clone(), table_start(marks, until)?.offsets)));
+        Filter::new(until, starts.collect())
+    }
+}
+
+/// Returns the names that mean another table, or none, after a DDL event.
+fn voided_names(event: &ChangeEvent<'_>) -> Vec<String> {
+    let Ok(Some(change)) = event.schema_change() else { return Vec::new() };
+    let names = change.actions.iter().flat_map(|action| match action {
+        SchemaAction::TableRenamed { from } => vec![from.clone(), change.table.clone()],
+        SchemaAction::TableReplaced { .. } => vec![change.table.clone()],
+        SchemaAction::TableDropped if !change.is_displaced => vec![change.table.clone()],
+        _ => Vec::new(),
+    });
+    names.collect()
+}
+
+fn table_start(marks: &[Mark], until: i64) -> Option<TableStart> {
+    let (mut start, mut begun) = (None::<TableStart>, None);
+    for &Mark { offset, kind } in marks.iter().take_while(|mark| mark.offset < until) {
+        let after = offset + 1;
+        match (kind, &mut start) {
+            // Every consumer empties the table at this mark.
+            (Kind::Begin { is_baseline: false }, Some(start)) => {
+                (begun, start.is_complete) = (Some(offset), false);
+            }
+            (Kind::Begin { .. }, _) => begun = Some(offset),
+            // A crash can repeat the last chunk and the end mark.
+            (Kind::End, Some(start)) if begun.is_none() => start.offsets.end = after,
+            // Without its first mark, a snapshot serves only the consumers that are inside it.
+            (Kind::End, _) => {
+                let is_complete = begun.is_some();
+                start = Some(TableStart { offsets: begun.take().unwrap_or(0)..after, is_complete });
+            }
+            (Kind::Void, _) => {
+                begun = None;
+                start = Some(TableStart { offsets: after..after, is_complete: false });
+            }
+        }
+    }
+    start
+}

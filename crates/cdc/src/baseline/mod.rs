@@ -1,0 +1,62 @@
+//! Starts a new consumer of a trail with the current rows of its tables. No I/O.
+//!
+//! A *baseline* is a complete snapshot that was read for new consumers. Its rows, marks and gaps
+//! carry [`HEADER`], and consumers that already have the rows skip them.
+//!
+//! A new consumer starts each table at its newest complete snapshot, of any kind, before the offset
+//! [`Filter::until`]. That offset is all that the consumer stores: the starts that still lie ahead
+//! of it can be found again in the records that it has yet to read.
+
+mod filter;
+mod index;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use highwater_connector::ConnectorError;
+
+pub use filter::Filter;
+pub use index::{SnapshotIndex, Start};
+
+/// The name of the header on a baseline's rows, marks and gaps.
+pub const HEADER: &str = "hw.baseline";
+
+/// Returns true if a record with these headers belongs to a baseline.
+#[inline]
+pub fn is_baseline(headers: &[(String, Bytes)]) -> bool {
+    headers.iter().any(|(name, _)| name == HEADER)
+}
+
+/// The answer to [`Baselines::start`].
+#[derive(Clone, Debug)]
+pub enum Answer {
+    /// The trail holds a complete snapshot of every wanted table.
+    Ready(Start),
+    /// The caller must ask again. The sentence says what it is waiting for.
+    Waiting(String),
+    /// These tables must be read from the source, and the caller may not cause a read.
+    NeedsRead(Vec<String>),
+    /// The topic cannot have baselines, for this reason.
+    Unsupported(String),
+}
+
+/// The service that finds snapshots in trails, and requests the missing ones from their sources.
+#[async_trait]
+pub trait Baselines: Send + Sync {
+    /// Finds the start of a new consumer of the tables that `wants` selects. Requests a baseline of
+    /// those without a snapshot if `may_read` is true. The call can be cancelled.
+    ///
+    /// # Errors
+    /// When the log cannot be read, or the source failed to read a table.
+    async fn start(
+        &self,
+        topic: &str,
+        wants: &(dyn for<'t> Fn(&'t str) -> bool + Sync),
+        may_read: bool,
+    ) -> Result<Answer, ConnectorError>;
+
+    /// Restores a consumer's filter from its [`Filter::until`].
+    ///
+    /// # Errors
+    /// When the log cannot be read up to that offset.
+    async fn resume(&self, topic: &str, until: i64) -> Result<Filter, ConnectorError>;
+}
