@@ -12,7 +12,7 @@ use bytes::Bytes;
 use highwater_data::{Header, SchemaAndValue};
 use highwater_protocol::TopicPartition;
 
-use crate::{Claim, Config, ConfigDef, ConnectorError, Fact, Problem, TableDescription};
+use crate::{Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, TableDescription};
 
 /// The next offset to read in each partition. An offset covers all records before it.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
@@ -276,7 +276,8 @@ pub trait SinkTask: Send {
     }
 
     /// Returns the place at which to start a partition. The worker calls this after [`Self::open`].
-    /// A committed offset, or a rewind by the sink, takes precedence.
+    /// A committed offset takes precedence, unless the sink has rewound the partition. A sink with
+    /// an offset of its own must return `Earliest`.
     fn begin(&self, _partition: &TopicPartition) -> Begin {
         Begin::Earliest
     }
@@ -292,6 +293,12 @@ pub trait SinkTask: Send {
     /// Notifies the sink that the worker skipped a bad record. The call can come before earlier
     /// records have been passed to [`Self::put`]. The default implementation does nothing.
     fn skipped(&mut self, _record: &LogRecord) {}
+
+    /// Notifies the sink that the transaction whose last record is `hw` has ended. The worker hid
+    /// that record, because it precedes the snapshot from which its table starts.
+    ///
+    /// The sink has accepted all earlier records, and possibly later ones.
+    fn passed_transaction(&mut self, _partition: &TopicPartition, _hw: &Hw) {}
 
     /// Notifies the sink that offset `from` of a partition is no longer in the log, so reading
     /// continues at offset `to`. The default implementation returns `Ok`.
