@@ -36,6 +36,7 @@
 #[doc(hidden)]
 pub mod mutants;
 
+pub mod apply;
 pub mod baseline;
 mod change;
 pub mod columns;

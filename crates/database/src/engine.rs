@@ -11,13 +11,19 @@ pub enum Engine {
     MySql,
 }
 
+impl From<Engine> for Dialect {
+    fn from(engine: Engine) -> Self {
+        match engine {
+            Engine::Postgres => Self::Postgres,
+            Engine::MySql => Self::MySql,
+        }
+    }
+}
+
 impl Engine {
     /// Quotes an identifier.
     pub fn quoted(self, name: &str) -> String {
-        match self {
-            Self::Postgres => Dialect::Postgres.quote(name),
-            Self::MySql => Dialect::MySql.quote(name),
-        }
+        Dialect::from(self).quote(name)
     }
 
     /// Returns a string literal with backslash escapes. In MySQL, the session must not have

@@ -1,5 +1,6 @@
 //! The sink's error codes, and the errors that several parts share.
 
+use highwater_cdc::apply::PositionLost;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
 /// The sink's stable error codes. `highwater explain CODE` describes each one.
@@ -52,11 +53,6 @@ pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
 
 /// Returns the error for a position that is no longer in the topic's log, as when retention has
 /// deleted records that were not yet applied.
-pub(crate) fn position_lost(what: String) -> ConnectorError {
-    let remedy = format!(
-        "apply what the log still has: highwater connector stop {CONNECTOR_NAME}; highwater offsets \
-         delete {CONNECTOR_NAME}; highwater connector resume {CONNECTOR_NAME}. Then request a \
-         snapshot of the source's tables, which repairs the copy"
-    );
-    ConnectorError { kind: ErrorKind::Position, ..stop(code::POSITION_LOST, what, remedy) }
+pub(crate) fn position_lost(lost: PositionLost) -> ConnectorError {
+    lost.stop(code::POSITION_LOST).keeping(KEPT)
 }

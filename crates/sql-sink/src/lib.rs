@@ -7,7 +7,7 @@
 //! The modules, along the flow of data:
 //!
 //! - `settings`: the configuration, under the names of Debezium's JDBC sink.
-//! - `types`: column types of all sources and targets, and whether a value fits one.
+//! - `types`: the column types of the targets, and whether a value fits one.
 //! - `record`: turns trail records and Connect values into changes of rows.
 //! - `sql`: decides tables, batches and the text of statements, without I/O.
 //! - `evolve`: plans the schema changes that keep a table equal to its source, without I/O.

@@ -1,6 +1,7 @@
 //! Converts a change event to an action on the target table, according to `write.mode` and
 //! `insert.mode`.
 
+use highwater_cdc::apply::{HistoryEntry, Images, join_keys};
 use highwater_cdc::decode::Operation;
 use highwater_connector::{ColumnStates, LogRecord};
 use jiff::Timestamp;
@@ -10,32 +11,10 @@ use super::{Action, Cell, Event, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 
-/// Replaces placeholder values in the event's rows with `Cell::Missing`. The record's `hw.states`
-/// header lists the affected columns as unchanged or unavailable.
-///
-/// The header does not say whether the old or the new row lacks the value. It lists the column
-/// twice if both rows lack the value.
+/// Replaces the placeholders that the `hw.states` header lists with `Cell::Missing`.
 pub(super) fn remove_placeholders(event: &mut Event, states: &ColumnStates, placeholder: &str) {
-    let hex = format!("\\x{}", base16ct::lower::encode_string(placeholder.as_bytes()));
-    let is_placeholder = |cell: &Cell| cell.text().is_some_and(|it| it == placeholder || it == hex);
-    let count = |names: &[String], name| names.iter().filter(|it| *it == name).count();
-    for (at, name) in event.shape.fields.iter().enumerate() {
-        let unavailable = count(&states.unavailable, name);
-        let listed = unavailable + count(&states.unchanged, name);
-        let before =
-            event.before.as_mut().map(|row| &mut row[at]).filter(|it| **it != Cell::Missing);
-        let after = event.after.as_mut().map(|row| &mut row[at]);
-        let lacking = match (listed, before, after) {
-            (0, ..) => continue,
-            (1, Some(before), Some(after)) => {
-                let is_before =
-                    !is_placeholder(after) && (unavailable > 0 || is_placeholder(before));
-                [Some(if is_before { before } else { after }), None]
-            }
-            (_, before, after) => [before, after],
-        };
-        lacking.into_iter().flatten().for_each(|cell| *cell = Cell::Missing);
-    }
+    let images = Images { before: event.before.as_deref_mut(), after: event.after.as_deref_mut() };
+    images.remove_placeholders(&event.shape.fields, states, placeholder);
 }
 
 /// Converts an event to an action on the target table. Returns `None` if the event has no effect.
@@ -88,14 +67,7 @@ fn write(
     mut before: Option<Row>,
     mut after: Row,
 ) -> Result<Action> {
-    // An image may lack columns that the other one has, such as a large key that did not change.
-    for at in &shape.key {
-        match before.as_mut().map(|before| &mut before[*at]) {
-            Some(old) if after[*at] == Cell::Missing => after[*at] = old.clone(),
-            Some(old) if old.text().is_none() => *old = after[*at].clone(),
-            _ => {}
-        }
-    }
+    let moves = before.as_mut().is_some_and(|before| join_keys(&shape.key, before, &mut after));
     let inserts = settings.insert_mode != InsertMode::Update;
     if settings.insert_mode == InsertMode::Insert || shape.key.is_empty() && !is_update {
         return Ok(Action::Insert(after));
@@ -105,7 +77,7 @@ fn write(
         let before = before.ok_or_else(|| unreadable(no_key))?;
         return Ok(Action::Update { before: Some(before), after, inserts: false });
     }
-    let moved = before.filter(|old| shape.key.iter().any(|at| old[*at] != after[*at]));
+    let moved = before.filter(|_| moves);
     Ok(match moved.is_some() || !inserts || is_update && after.contains(&Cell::Missing) {
         true => Action::Update { before: moved, after, inserts },
         false => Action::Upsert(after),
@@ -130,29 +102,17 @@ fn mark_deleted(row: &mut Row, is_deleted: bool) {
 }
 
 fn history_row(event: Event, record: &LogRecord, commit_time_us: Option<i64>) -> Row {
-    let Event { shape, operation, before, after, .. } = event;
-    let has_key = |row: &&Row| shape.record_key.iter().all(|at| row[*at].text().is_some());
-    let keys = before.as_ref().filter(has_key).zip(after.as_ref().filter(has_key));
-    let keys = keys.map(|(old, new)| [old, new].map(|row| shape.key_text(row)));
-    let old_key = keys.filter(|[old, new]| old != new).map(|[old, _]| old);
-    let lacking =
-        shape.fields.iter().zip(after.iter().flatten()).filter(|it| *it.1 == Cell::Missing);
-    let unchanged = lacking.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(",");
-    let letter = match operation {
-        Operation::Insert => "c",
-        Operation::Update => "u",
-        Operation::SnapshotRow => "r",
-        Operation::Truncate => "t",
-        _ => "d",
-    };
+    let Event { shape, operation, mut before, mut after, .. } = event;
+    let images = Images { before: before.as_deref_mut(), after: after.as_deref_mut() };
+    let entry = HistoryEntry::of(operation, &images, &shape.fields, &shape.record_key);
     let time = commit_time_us.and_then(|micros| Timestamp::from_microsecond(micros).ok());
     let added = [
-        Some(letter.to_owned()),
+        Some(entry.operation.to_owned()),
         time.map(|time| time.to_string()),
         Some(record.from.partition.to_string()),
         Some(record.offset.to_string()),
-        old_key,
-        Some(unchanged).filter(|names| !names.is_empty()),
+        entry.old_key,
+        entry.unchanged,
     ];
     let mut row = after.or(before).unwrap_or_else(|| shape.empty_row());
     row.splice(shape.fields.len().., added.map(|text| text.map_or(Cell::Null, Cell::Text)));

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::apply::{reached_keys, runs_action};
 use highwater_cdc::decode::Operation;
-use highwater_connector::{Cascade, CascadeColumn, KeyAction};
+use highwater_connector::{Cascade, CascadeColumn};
 
 use super::{Cell, Event, Row, Shape};
 
@@ -38,19 +39,7 @@ impl Cascades {
     /// Returns the indexes of the foreign key `first` and of every foreign key whose action it can
     /// trigger, directly or indirectly.
     pub(crate) fn reached_from(&self, first: usize) -> Vec<usize> {
-        let (mut reached, mut next) = (vec![first], 0);
-        while let Some(key) = reached.get(next).map(|index| &self.keys[*index].source) {
-            let deletes = key.on_delete == KeyAction::Cascade;
-            for (index, other) in self.referring_to(&key.table_id) {
-                let is_set = |column| key.columns.is_empty() || key.columns.contains(column);
-                let acts = deletes || other.source.parent_columns.iter().any(is_set);
-                if acts && !reached.contains(&index) {
-                    reached.push(index);
-                }
-            }
-            next += 1;
-        }
-        reached
+        reached_keys(&self.keys.iter().map(|key| &key.source).collect::<Vec<_>>(), first)
     }
 }
 
@@ -83,16 +72,8 @@ impl ParentChange {
             Operation::Update => Some(event.after.as_ref()?),
             _ => return None,
         };
-        let acts = |key: &Cascade| {
-            let Some(new) = new else { return key.on_delete != KeyAction::None };
-            let may_change = |column: &CascadeColumn| {
-                shape
-                    .index_of(column)
-                    .is_none_or(|at| new[at] != Cell::Missing && new[at] != old[at])
-            };
-            key.on_update != KeyAction::None
-                && (key.parent_columns.is_empty() || key.parent_columns.iter().any(may_change))
-        };
+        let acts =
+            |key| runs_action(key, old, new.map(Vec::as_slice), |column| shape.index_of(column));
         let acting = cascades.referring_to(&cascades.table_id).filter(|(_, key)| acts(&key.source));
         let acting: Vec<_> = acting.map(|(index, _)| index).collect();
         if acting.is_empty() {

@@ -5,7 +5,7 @@ use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
 
-use crate::types::{ColumnType, Engine, SqlType as T, declare};
+use crate::types::{ColumnType, Engine, Origin, SqlType as T, declare};
 
 const NANOS_PER_DAY: i128 = 86_400_000_000_000;
 
@@ -40,7 +40,7 @@ pub(super) fn column_type(schema: Option<&Schema>, value: &Value) -> ColumnType 
     };
     let postgres = |kind, name: String| ColumnType {
         kind,
-        native: Some((Engine::Postgres, name)),
+        native: Some((Origin::Postgres, name)),
         is_padded: false,
     };
     let size = || parameter(schema, "connect.decimal.precision").zip(parameter(schema, "scale"));

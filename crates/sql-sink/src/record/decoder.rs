@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use highwater_cdc::apply::has_source_text;
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
@@ -63,7 +64,7 @@ impl Decoder {
                 .or(record.key.as_ref())
                 .is_some_and(|json| has_schema_id(json))
             && match &record.value {
-                Some(value) => trail::has_source_text(value) || trail::is_table_event(value),
+                Some(value) => has_source_text(value) || trail::is_table_event(value),
                 None => record.key.as_deref().is_some_and(is_plain),
             }
     }

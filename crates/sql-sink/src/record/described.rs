@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::{Cascade, Column, ConnectorError, TableDescription, TableIdentity};
 
@@ -12,10 +13,7 @@ use super::shape::Fields;
 use super::{Cascades, ForeignKey, Provenance, Shape};
 use crate::error::{Result, code, stop};
 use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
-use crate::types::{ColumnType, Engine, Origin, SqlType};
-
-/// The name of the record key field that identifies rows of an Oracle table without a primary key.
-const ROW_ID: &str = "ROWID";
+use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 
 /// The settings and record metadata that are needed, in addition to a table description, to build a
 /// `Shape`.
@@ -143,7 +141,7 @@ impl Described<'_> {
 
     fn fields(&self, description: &TableDescription) -> Result<Fields> {
         let Self { settings, source, provenance, generation, is_trail, .. } = self;
-        let origin = source.connector.as_deref().and_then(Origin::of_connector);
+        let origin = source.connector.as_deref().and_then(dialect_of);
         let (source, provenance) = (source.clone(), provenance.clone());
         let mut fields = Fields { source, provenance, is_described: true, ..Fields::default() };
         for column in &description.columns {
@@ -153,7 +151,7 @@ impl Described<'_> {
                 && !column.key;
             let column_type = match is_boolean {
                 true => SqlType::Boolean.into(),
-                false => column_type(origin, &column.source_type, &column.json_type),
+                false => ColumnType::of(origin, column),
             };
             fields.columns.push((column.name.clone(), column_type));
             fields.ids.extend(column.id.clone().map(|id| (column.name.clone(), id)));
@@ -253,18 +251,4 @@ fn one_name_listed(table: &str, from: &str, to: &str) -> ConnectorError {
         ),
     };
     stop(code::TABLE, what, "put both names into field.exclude.list or field.include.list")
-}
-
-fn column_type(origin: Option<Origin>, source_type: &str, json_type: &str) -> ColumnType {
-    let parsed = origin.map_or(SqlType::Other.into(), |it| ColumnType::parse(it, source_type));
-    match (parsed.kind, json_type) {
-        // A domain, whose base type the description does not name.
-        (SqlType::Other, "boolean") => SqlType::Boolean.into(),
-        (SqlType::Other, "number") => SqlType::Decimal(None).into(),
-        // MySQL's time can be negative or longer than a day.
-        (SqlType::Time(digits), _) if origin == Some(Origin::MySql) => {
-            ColumnType { kind: SqlType::Interval(digits), ..parsed }
-        }
-        _ => parsed,
-    }
 }

@@ -27,25 +27,7 @@ pub(crate) use naming::{NameFormat, TableName, source_table};
 pub(crate) use provenance::Provenance;
 pub(crate) use shape::{DELETED, Shape, ShapeColumn, target_table};
 
-/// One value of a row.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) enum Cell {
-    /// The record does not contain the column's value, so the existing value in the target row is
-    /// left unchanged.
-    #[default]
-    Missing,
-    Null,
-    Text(String),
-}
-
-impl Cell {
-    pub(crate) fn text(&self) -> Option<&str> {
-        match self {
-            Self::Text(text) => Some(text),
-            _ => None,
-        }
-    }
-}
+pub(crate) type Cell = highwater_cdc::apply::Cell<String>;
 
 /// One cell for each column of a [`Shape`].
 pub(crate) type Row = Vec<Cell>;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use highwater_connector::{name_part, qualified_name};
+use highwater_connector::{name_part, name_parts, qualified_name};
 use serde::{Deserialize, Serialize};
 
 use crate::types::Engine;
@@ -67,22 +67,6 @@ pub(crate) fn source_table(full_name: &str) -> TableName {
     let mut parts = name_parts(full_name);
     let table = parts.pop().unwrap_or_default();
     TableName { schema: parts.pop(), table }
-}
-
-/// Splits a qualified name at its dots, and removes the quotes that [`name_part`] adds.
-fn name_parts(qualified: &str) -> Vec<String> {
-    let (mut parts, mut part, mut is_quoted) = (Vec::new(), String::new(), false);
-    let mut letters = qualified.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => part.push('"'),
-            '"' => is_quoted = !is_quoted,
-            '.' if !is_quoted => parts.push(std::mem::take(&mut part)),
-            _ => part.push(letter),
-        }
-    }
-    parts.push(part);
-    parts
 }
 
 /// The parsed value of `collection.name.format`. It is split into schema and table before

@@ -2,7 +2,7 @@
 //! record's source.
 
 use super::TableName;
-use crate::types::{Engine, Origin};
+use crate::types::{Engine, Origin, dialect_of};
 
 /// The source table and log position of a record, read from the `source` field of its envelope.
 ///
@@ -27,7 +27,7 @@ impl Provenance {
     /// Reads the `source` field of a change envelope. The callback `field` returns one member of
     /// `source` by name. Returns `None` unless the source is PostgreSQL or MySQL.
     pub(super) fn read(field: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        let (engine, schema, position) = match Origin::of_connector(&field("connector")?)? {
+        let (engine, schema, position) = match dialect_of(&field("connector")?)? {
             Origin::Postgres => (Engine::Postgres, "schema", "lsn"),
             Origin::MySql => (Engine::MySql, "db", "pos"),
             Origin::Oracle | Origin::SqlServer => return None,

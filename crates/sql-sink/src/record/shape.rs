@@ -5,24 +5,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use highwater_cdc::apply::{HISTORY_COLUMNS, key_text};
+
 use super::naming::SourceNames;
 use super::{Cell, Identity, Membership, Partition, Provenance, Row, SOURCE_PARTITION, TableName};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
-use crate::types::{ColumnType, Engine, Origin, SqlType};
+use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 
 /// The column that marks a deleted row under `write.mode=soft_delete`.
 pub(crate) const DELETED: &str = "__deleted";
-
-/// The columns that `write.mode=history` adds.
-const HISTORY: [(&str, SqlType); 6] = [
-    ("__op", SqlType::Text(Some(1))),
-    ("__committed_at", SqlType::ZonedTimestamp(6)),
-    ("__partition", SqlType::Integer(32)),
-    ("__offset", SqlType::Integer(64)),
-    ("__old_key", SqlType::Text(None)),
-    ("__unchanged", SqlType::Text(None)),
-];
 
 /// The key columns for `primary.key.mode=kafka`: the record's topic, partition and offset, under
 /// Debezium's column names.
@@ -131,7 +123,7 @@ impl Shape {
         let added: &[_] = match settings.write_mode {
             WriteMode::Mirror => &[],
             WriteMode::SoftDelete => &[(DELETED, SqlType::Boolean)],
-            WriteMode::History => &HISTORY,
+            WriteMode::History => &HISTORY_COLUMNS,
         };
         columns.extend(added.iter().map(|(name, kind)| ((*name).to_owned(), (*kind).into())));
         let column = |(name, column_type): (String, ColumnType)| ShapeColumn {
@@ -240,7 +232,7 @@ impl Shape {
 
     pub(crate) fn is_from_sql_server(&self) -> bool {
         let connector = self.source_names.connector.as_deref();
-        connector.and_then(Origin::of_connector) == Some(Origin::SqlServer)
+        connector.and_then(dialect_of) == Some(Origin::SqlServer)
     }
 
     pub(super) fn empty_row(&self) -> Row {
@@ -259,9 +251,7 @@ impl Shape {
 
     /// Returns the key of a row as `id=7`, for messages and history rows.
     pub(crate) fn key_text(&self, row: &Row) -> String {
-        let pair =
-            |at: &usize| format!("{}={}", self.fields[*at], row[*at].text().unwrap_or("NULL"));
-        self.record_key.iter().map(pair).collect::<Vec<_>>().join(", ")
+        key_text(&self.fields, &self.record_key, row)
     }
 }
 

@@ -4,10 +4,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_connector::{SinkContext, TableDescription, TableKey, schema_topic};
+use highwater_cdc::apply::{Descriptions, Members, decode_binary, has_source_text, row_id};
+use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
+use highwater_connector::{SinkContext, TableKey, schema_topic};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
@@ -19,16 +18,7 @@ use super::naming::SourceNames;
 use super::{Cell, Event, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::Settings;
-use crate::types::SqlType;
-
-/// Returns true if `value` is a change envelope whose column values are in the source database's
-/// text form.
-///
-/// Returns false for an envelope with Debezium's value formats, which ends with a `ts_ns` field.
-pub(super) fn has_source_text(value: &[u8]) -> bool {
-    let tail = &value[value.len().saturating_sub(32)..];
-    value.starts_with(br#"{"before":"#) && memmem::find(tail, br#""ts_ns":"#).is_none()
-}
+use crate::types::{Origin, SqlType};
 
 /// Returns true if `value` is a change envelope for an event without rows, such as a schema change.
 /// These envelopes are always JSON, whichever converter the source connector uses.
@@ -57,7 +47,7 @@ struct ShapeKey {
 /// the target table shapes derived from them.
 #[derive(Default)]
 pub(super) struct TrailReader {
-    descriptions: HashMap<String, HashMap<TableKey, TableDescription>>,
+    descriptions: Descriptions,
     shapes: HashMap<ShapeKey, Arc<Shape>>,
 }
 
@@ -70,7 +60,7 @@ impl TrailReader {
         is_trail: bool,
         value: &[u8],
     ) -> Result<Event> {
-        let row_id = event.key.filter(|key| key.starts_with(br#"{"ROWID":"#));
+        let row_id = row_id(event);
         let version = event.hw.table_version.filter(|_| has_source_text(value));
         let table = event.table.take().unwrap_or_default();
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
@@ -102,7 +92,7 @@ impl TrailReader {
         let image = |image: Option<&RawValue>| -> Result<Option<Row>> {
             let Some(image) = image else { return Ok(None) };
             let mut row = shape.empty_row();
-            for image in [Some(image), row_id.and_then(key_columns)].into_iter().flatten() {
+            for image in [Some(image), row_id].into_iter().flatten() {
                 fill(&mut row, &shape, image)?;
             }
             Ok(Some(row))
@@ -120,7 +110,7 @@ impl TrailReader {
             remove_placeholders(&mut read, &event.states, &settings.placeholder);
         }
         if is_base64 {
-            decode_binary(&mut read)?;
+            binary_as_hex(&mut read)?;
         }
         Ok(read)
     }
@@ -136,11 +126,7 @@ impl TrailReader {
     ) -> Result<Arc<Shape>> {
         let topic = schema_topic(described.source.name.as_deref().unwrap_or_default());
         let key = TableKey { table: table.to_owned(), version: version.unwrap_or_default() };
-        let known = self.descriptions.entry(topic.clone()).or_default();
-        if version.is_some() && !known.contains_key(&key) {
-            let all = context.table_descriptions(&topic).await?;
-            *known = all.into_iter().map(|description| (description.key(), description)).collect();
-        }
+        let known = self.descriptions.including(context, &topic, version.map(|_| &key)).await?;
         match known.get(&key) {
             Some(description) => {
                 if described.has_rows && !described.is_trail {
@@ -190,26 +176,21 @@ fn described<'a>(
 
 /// Copies each member of the JSON row `image` into the cell of the matching column in `row`.
 fn fill(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
-    let invalid = || unreadable("a row image is not a JSON object of valid text");
-    for (guess, (field, json)) in Image::parse(image).ok_or_else(invalid)?.0.into_iter().enumerate()
-    {
-        let Some(at) = shape.column_of(&field, guess)? else { continue };
-        row[at] = match json.strip_prefix('"').and_then(|text| text.strip_suffix('"')) {
-            Some(text) if !text.contains('\\') => Cell::Text(text.to_owned()),
-            Some(_) => Cell::Text(serde_json::from_str(json).map_err(|_| invalid())?),
-            None if json == "null" => Cell::Null,
-            None => Cell::Text(json.to_owned()),
-        };
+    for (guess, member) in Members::of(image).enumerate() {
+        let (field, cell) = member.map_err(|invalid| unreadable(invalid.to_string()))?;
+        if let Some(at) = shape.column_of(&field, guess)? {
+            row[at] = cell.into_owned();
+        }
     }
     Ok(())
 }
 
-fn decode_binary(event: &mut Event) -> Result<()> {
+fn binary_as_hex(event: &mut Event) -> Result<()> {
     let rows = event.before.iter_mut().chain(&mut event.after);
     for (cell, column) in rows.flat_map(|row| row.iter_mut().zip(&event.shape.columns)) {
         if let (Cell::Text(text), SqlType::Binary(_)) = (cell, column.column_type.kind) {
-            let invalid = |_| unreadable(format!("column {} is not in base64", column.name));
-            let bytes = STANDARD.decode(&*text).map_err(invalid)?;
+            let invalid = || unreadable(format!("column {} is not in base64", column.name));
+            let bytes = decode_binary(Some(Origin::Oracle), text).ok_or_else(invalid)?;
             *text = format!("\\x{}", base16ct::lower::encode_string(&bytes));
         }
     }

@@ -159,8 +159,9 @@ impl Binding {
             }
             let written = found.filter(|column| is_key || !column.is_generated);
             let native = wanted.column_type.native.as_ref();
-            let other = written
-                .filter(|it| native.is_none_or(|own| own.0 != engine || own.1 != it.declared));
+            let other = written.filter(|it| {
+                native.is_none_or(|own| own.0 != engine.into() || own.1 != it.declared)
+            });
             limits.push(other.and_then(|column| Limit::of(engine, &column.declared)));
             columns.push(written.map(|column| (engine.quoted(&column.name), column.clone())));
         }

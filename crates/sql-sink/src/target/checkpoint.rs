@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::decode::{DedupState, LaneMark};
+use highwater_cdc::apply::{Applied, LastRecord, PositionLost, StoredMarks};
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, TopicPartition};
 
 use super::Target;
@@ -45,13 +45,7 @@ pub(crate) fn is_own_table(name: &str) -> bool {
 /// as the rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoint {
-    pub(crate) topic_id: Option<String>,
-    /// The offset of the next record to apply. `None` until the first commit.
-    pub(crate) next_offset: Option<i64>,
-    /// The offset and timestamp of the last applied record that was not a tombstone. They are used
-    /// to detect that the topic was restored from a backup.
-    pub(crate) last_record: Option<(i64, i64)>,
-    pub(crate) marks: DedupState,
+    pub(crate) applied: Applied,
     /// The fencing epoch. It increases whenever a task claims the partition, and only that task can
     /// store the checkpoint.
     epoch: i64,
@@ -61,8 +55,6 @@ pub(crate) struct Checkpoint {
 }
 
 pub(crate) type Checkpoints = BTreeMap<TopicPartition, Checkpoint>;
-
-type StoredMarks = BTreeMap<String, (String, u64, u32)>;
 
 fn or_null(text: Option<impl ToString>) -> String {
     text.map_or("NULL".to_owned(), |text| literal(&text.to_string()))
@@ -138,17 +130,17 @@ impl Target {
         };
         let stored: StoredMarks =
             serde_json::from_str(if marks.is_empty() { "{}" } else { &marks }).map_err(|_| {
-                position_lost(format!("lane_marks of {partition} in {OFFSETS} is not readable"))
+                let what = format!("lane_marks of {partition} in {OFFSETS} is not readable");
+                position_lost(PositionLost(what))
             })?;
-        let mark =
-            |(lane, (position, index, part))| (lane, LaneMark { position, index, part, shown: 0 });
+        let last_record = last.parse().ok().zip(timestamp.parse().ok());
         Ok(Checkpoint {
-            topic_id: Some(topic_id).filter(|id| !id.is_empty()),
-            next_offset: next.parse().ok(),
-            last_record: last.parse().ok().zip(timestamp.parse().ok()),
-            marks: DedupState {
-                generation: generation.parse().ok(),
-                lanes: stored.into_iter().map(mark).collect(),
+            applied: Applied {
+                topic_id: Some(topic_id).filter(|id| !id.is_empty()),
+                next_offset: next.parse().ok(),
+                last_record: last_record
+                    .map(|(offset, timestamp)| LastRecord { offset, timestamp }),
+                marks: stored.restore(generation.parse().ok()),
             },
             epoch: epoch.parse().unwrap_or_default(),
             commits: commits.parse().unwrap_or_default(),
@@ -162,22 +154,18 @@ impl Target {
         checkpoints: &[(&TopicPartition, &Checkpoint)],
     ) -> Result<()> {
         let store = |(partition, checkpoint): &(&TopicPartition, &Checkpoint)| {
-            let Checkpoint { topic_id, next_offset, last_record, marks, epoch, commits } =
-                checkpoint;
-            let lanes = marks
-                .lanes
-                .iter()
-                .map(|(lane, it)| (lane.clone(), (it.position.clone(), it.index, it.part)));
+            let Checkpoint { applied, epoch, commits } = checkpoint;
+            let Applied { topic_id, next_offset, last_record, marks } = applied;
             Statement::from(format!(
                 "UPDATE {OFFSETS} SET topic_id = {}, next_offset = {}, last_offset = {}, last_timestamp = {}, \
                  generation = {}, lane_marks = {}, commits = commits + 1 WHERE {} AND epoch = {epoch} \
                  AND commits = {commits} AND owner = {}",
                 or_null(topic_id.as_ref()),
                 or_null(*next_offset),
-                or_null(last_record.map(|it| it.0)),
-                or_null(last_record.map(|it| it.1)),
+                or_null(last_record.map(|last| last.offset)),
+                or_null(last_record.map(|last| last.timestamp)),
                 or_null(marks.generation),
-                or_null(serde_json::to_string(&lanes.collect::<StoredMarks>()).ok()),
+                or_null(serde_json::to_string(&StoredMarks::of(marks)).ok()),
                 self.row_of(partition),
                 literal(&self.owner),
             ))
@@ -222,17 +210,9 @@ impl Target {
                 .await?;
             }
             let old = self.claim(partition).await?;
-            let is_forward = offset.is_some() && *offset >= old.next_offset;
-            let marks = if is_forward { old.marks } else { DedupState::default() };
             moved.insert(
                 partition.clone(),
-                Checkpoint {
-                    next_offset: *offset,
-                    marks,
-                    epoch: old.epoch,
-                    commits: old.commits,
-                    ..Checkpoint::default()
-                },
+                Checkpoint { applied: old.applied.moved_to(*offset), ..old },
             );
         }
         self.execute("BEGIN").await?;

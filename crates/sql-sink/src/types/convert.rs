@@ -1,11 +1,12 @@
 //! Applies the `convert.*` settings to values that their target columns cannot store.
 
+use highwater_cdc::apply::significant;
 use highwater_database::conversion::{
     Infinities, LongDecimals, Rules, ZeroDates, replace_json_nul,
 };
 use num_bigint::BigUint;
 
-use super::fit::{keeps_numbers, significant};
+use super::fit::keeps_numbers;
 use super::{Engine, SqlType as T};
 
 /// A kind of value conversion that a `convert.*` setting enables. The connector's status shows how

@@ -13,7 +13,8 @@ const MYSQL_INDEX: u32 = 768;
 /// Returns the SQL type for a new target column. For a key column, `key_columns` is the number of
 /// columns in the key. For any other column it is 0.
 pub(crate) fn declare(engine: Engine, column: &ColumnType, key_columns: usize) -> String {
-    let native = column.native.as_ref().filter(|(own, _)| *own == engine).map(|(_, name)| name);
+    let native =
+        column.native.as_ref().filter(|(own, _)| *own == engine.into()).map(|(_, name)| name);
     let is_large = matches!(column.kind, T::Binary(None | Some(256..)) | T::Json);
     let is_precise =
         matches!(column.kind, T::Time(7..) | T::Timestamp(7..) | T::ZonedTimestamp(7..));

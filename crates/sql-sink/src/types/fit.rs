@@ -1,6 +1,7 @@
 //! Checks that a target column can store a value exactly. PostgreSQL and MySQL round numbers and
 //! times silently, so the sink must detect those cases itself.
 
+use highwater_cdc::apply::significant;
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use serde_json::Value;
@@ -150,29 +151,6 @@ fn in_utc(text: &str) -> Option<String> {
 /// Returns true for a finite decimal number, which is safe to put into a statement without quotes.
 pub(crate) fn is_number(text: &str) -> bool {
     significant(text).is_some()
-}
-
-/// Splits a decimal number into its digits before and after the point, without leading and trailing
-/// zeros.
-///
-/// Also returns the power of ten of the last remaining digit. Returns `None` if the text is not a
-/// number.
-pub(super) fn significant(text: &str) -> Option<([&str; 2], i64)> {
-    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let (digits, exponent) = match unsigned.split_once(['e', 'E']) {
-        Some((digits, exponent)) => (digits, i64::from(exponent.parse::<i32>().ok()?)),
-        None => (unsigned, 0),
-    };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_digits(whole) || !is_digits(fraction) || whole.len() + fraction.len() == 0 {
-        return None;
-    }
-    let (whole, fraction) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
-    let kept = if fraction.is_empty() { whole.trim_end_matches('0') } else { whole };
-    let power = exponent + (whole.len() - kept.len()) as i64 - fraction.len() as i64;
-    let fraction = if kept.is_empty() { fraction.trim_start_matches('0') } else { fraction };
-    Some(([kept, fraction], if kept.is_empty() && fraction.is_empty() { 0 } else { power }))
 }
 
 /// Returns the number of fractional digits that a number needs. Returns 0 for text that is not a

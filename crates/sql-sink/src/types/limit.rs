@@ -1,8 +1,9 @@
 //! Checks values against column limits that [`SqlType`](super::SqlType) does not express, such as
 //! those of `name`, `money` and `interval day`.
 
-use super::fit::{ROUNDED, fit_fraction, scale, significant};
-use super::parse::split;
+use highwater_cdc::apply::{significant, split_type};
+
+use super::fit::{ROUNDED, fit_fraction, scale};
 use super::{Engine, Unfit};
 
 /// The units of an SQL interval, ordered from largest to smallest.
@@ -28,7 +29,7 @@ impl Limit {
     /// Returns the limit that a column of the type `declared` enforces silently, if it has one. For
     /// an array type, returns the limit of its elements.
     pub(crate) fn of(engine: Engine, declared: &str) -> Option<Self> {
-        let (name, sizes, _) = split(declared.trim_end_matches("[]"));
+        let (name, sizes, _) = split_type(declared.trim_end_matches("[]"));
         let (first, last) = (name.split(' ').next()?, name.rsplit(' ').next()?);
         Some(match (engine, first, &sizes[..]) {
             (Engine::Postgres, "name", []) => Self::Bytes(63),

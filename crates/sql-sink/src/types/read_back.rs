@@ -2,8 +2,8 @@
 //! as text written to an integer column.
 //!
 //! For example, an integer column would store the texts `01` and `1` as the same value.
+use highwater_cdc::apply::significant;
 
-use super::fit::significant;
 use super::{SqlType as T, Unfit};
 
 const CHANGED: Unfit = Unfit::Other("it would read back in another form");

@@ -1,10 +1,9 @@
 //! The running sink task, which writes records to the target. This module depends on all other
 //! top-level modules of the crate.
 //!
-//! `task` decodes and queues records while `writer` applies the previous batch. `partition` detects
-//! duplicate records and the ends of source transactions. `tables` finds or creates each record's
-//! target table. `evolution`, `copies` and `merging` use a source table's ids to track it through
-//! schema changes.
+//! `task` decodes and queues records while `writer` applies the previous batch. `tables` finds or
+//! creates each record's target table. `evolution`, `copies` and `merging` use a source table's ids
+//! to track it through schema changes.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
@@ -16,7 +15,6 @@ mod evolution;
 mod key_change;
 mod merging;
 mod near_matches;
-mod partition;
 mod progress;
 mod rows;
 mod tables;

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::apply::PartitionState;
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{
-    Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord, SinkTask,
-    TopicPartition,
+    Begin, Fact, Hw, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
+    SinkTask, TopicPartition,
 };
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Entry;
-use super::partition::PartitionState;
 use super::progress::Progress;
 use super::writer::{BATCH_BYTES, Parcel, Writer};
-use crate::error::{Result, code, retry};
+use crate::error::{Result, code, position_lost, retry};
 use crate::record::{Decoded, Decoder, key_change};
 use crate::settings::Settings;
 use crate::target::{Checkpoints, Target};
@@ -101,15 +101,11 @@ impl SqlSinkTask {
         let mut checkpoints = Checkpoints::new();
         for partition in partitions.keys() {
             let mut checkpoint = target.claim(partition).await?;
-            let topic_id = context.topic_id(&partition.topic).await?;
-            let is_recreated = checkpoint.topic_id.is_some() && checkpoint.topic_id != topic_id;
+            let is_recreated = checkpoint.applied.identify_topic(context, partition).await?;
             if is_recreated {
-                tracing::warn!(%partition, "the topic was recreated; the sink reads it from its beginning");
-                (checkpoint.next_offset, checkpoint.last_record) = (None, None);
                 target.void_snapshots().await?;
             }
-            checkpoint.topic_id = topic_id;
-            let start = checkpoint.last_record.map(|(offset, _)| offset).or(checkpoint.next_offset);
+            let start = checkpoint.applied.resume_offset();
             if start.is_some() || is_recreated || !self.settings.trusts_group {
                 context.rewind(partition, start.unwrap_or(0));
             }
@@ -137,7 +133,7 @@ impl SqlSinkTask {
             ));
         };
         let hw = hw_header(&original.headers);
-        let is_applied = state.is_applied(original)?;
+        let is_applied = state.is_applied(original).map_err(position_lost)?;
         let is_repeat = !is_applied && hw.as_ref().is_some_and(|hw| state.is_repeat(hw));
         if !is_applied && hw.as_ref().is_some_and(|hw| state.starts_generation(hw)) {
             // Table versions can start again.
@@ -224,10 +220,14 @@ impl SinkTask for SqlSinkTask {
         };
         self.end_offset = target.refuse_live_target().await?;
         let checkpoints = self.resume(&*context, &mut target, partitions).await?;
-        let states =
-            checkpoints.iter().map(|(at, it)| (at.clone(), PartitionState::new(it))).collect();
-        let committed =
-            checkpoints.iter().filter_map(|(at, it)| Some((at.clone(), it.next_offset?))).collect();
+        let states = checkpoints
+            .iter()
+            .map(|(at, it)| (at.clone(), PartitionState::new(&it.applied)))
+            .collect();
+        let committed = checkpoints
+            .iter()
+            .filter_map(|(at, it)| Some((at.clone(), it.applied.next_offset?)))
+            .collect();
         self.progress
             .send_modify(|progress| (progress.committed, progress.handled) = (committed, 0));
         let (queue, parcels) = mpsc::unbounded_channel();
@@ -253,6 +253,25 @@ impl SinkTask for SqlSinkTask {
         Ok(())
     }
 
+    fn begin(&self, partition: &TopicPartition) -> Begin {
+        // Debezium's and Confluent's sinks start where their consumer group does.
+        let run = self.run.as_ref().filter(|_| !self.settings.trusts_group);
+        run.and_then(|run| run.partitions.get(partition))
+            .map_or(Begin::Earliest, PartitionState::begin)
+    }
+
+    fn passed_transaction(&mut self, partition: &TopicPartition, hw: &Hw) {
+        let Some(run) = &mut self.run else { return };
+        let Some(state) = run.partitions.get_mut(partition) else { return };
+        if state.pass_end(hw) {
+            run.open -= 1;
+            let next = state.next_offset.filter(|_| run.open == 0 && run.held.is_none());
+            let entries =
+                next.map(|next| Entry::boundary(partition.clone(), next)).into_iter().collect();
+            run.send(Parcel { entries, _room: None });
+        }
+    }
+
     fn reads_raw(&self, record: &LogRecord) -> bool {
         Decoder::reads_raw(record)
     }
@@ -270,7 +289,7 @@ impl SinkTask for SqlSinkTask {
 
     fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
         let state = self.run.as_ref().and_then(|run| run.partitions.get(partition));
-        state.map_or(Ok(()), |state| state.check_move(partition, from, to))
+        state.map_or(Ok(()), |state| state.check_move(partition, from, to)).map_err(position_lost)
     }
 
     async fn put(&mut self, mut records: &[SinkRecord]) -> Result<usize> {

@@ -320,11 +320,7 @@ impl Writer {
             let partition = &entries[0].record.from;
             let Some(checkpoint) = self.checkpoints.get_mut(partition) else { continue };
             for Entry { record, hw, .. } in entries {
-                checkpoint.next_offset = Some(record.offset + 1);
-                if record.value.is_some() {
-                    checkpoint.last_record = Some((record.offset, record.timestamp));
-                }
-                hw.iter().for_each(|hw| checkpoint.marks.advance(hw));
+                checkpoint.applied.advance(record, hw.as_ref());
             }
             self.changed.insert(partition.clone());
         }
@@ -344,7 +340,7 @@ impl Writer {
             progress.counts += counts;
             progress.transactions += 1;
             progress.committed.extend(
-                stored.iter().filter_map(|(at, it)| Some(((*at).clone(), it.next_offset?))),
+                stored.iter().filter_map(|(at, it)| Some(((*at).clone(), it.applied.next_offset?))),
             );
         });
         self.checkpoints

@@ -1,49 +1,32 @@
 //! Parses the SQL type names of source and target databases, such as `decimal(10,2)`, into
 //! `ColumnType`.
 
-use super::{Engine, SqlType as T};
+use highwater_connector::{Column, Dialect};
 
-/// The kind of database from which a type name comes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Origin {
-    Postgres,
-    MySql,
-    Oracle,
-    SqlServer,
-}
+use super::SqlType as T;
 
-impl Origin {
-    /// Returns the kind of database for the `source.connector` field of a change event, such as
-    /// `postgresql`.
-    pub(crate) fn of_connector(name: &str) -> Option<Self> {
-        Some(match name {
-            "postgresql" => Self::Postgres,
-            "mysql" | "mariadb" => Self::MySql,
-            "oracle" => Self::Oracle,
-            "sqlserver" => Self::SqlServer,
-            _ => return None,
-        })
-    }
-}
-
-impl From<Engine> for Origin {
-    fn from(engine: Engine) -> Self {
-        match engine {
-            Engine::Postgres => Self::Postgres,
-            Engine::MySql => Self::MySql,
-        }
-    }
+/// Returns the kind of database for the `source.connector` field of a change event, such as
+/// `postgresql`.
+pub fn dialect_of(name: &str) -> Option<Dialect> {
+    Some(match name {
+        "postgresql" => Dialect::Postgres,
+        "mysql" | "mariadb" => Dialect::MySql,
+        "oracle" => Dialect::Oracle,
+        "sqlserver" => Dialect::SqlServer,
+        _ => return None,
+    })
 }
 
 /// The SQL type of a source or target column, parsed from its type name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ColumnType {
-    pub(crate) kind: T,
+pub struct ColumnType {
+    /// The values that the column can hold.
+    pub kind: T,
     /// The source's own type name, which a target of the same engine can use. It is safe to put
     /// into a statement, because it consists of known words and numbers.
-    pub(crate) native: Option<(Engine, String)>,
+    pub native: Option<(Dialect, String)>,
     /// Whether the source pads the values with spaces that have no meaning, as in `char(n)`.
-    pub(crate) is_padded: bool,
+    pub is_padded: bool,
 }
 
 impl From<T> for ColumnType {
@@ -104,32 +87,48 @@ const MYSQL_SPATIAL: [&str; 9] = [
 ];
 
 impl ColumnType {
+    /// Returns the type of a column in a table description.
+    pub fn of(origin: Option<Dialect>, column: &Column) -> Self {
+        let parsed =
+            origin.map_or(T::Other.into(), |origin| Self::parse(origin, &column.source_type));
+        match (parsed.kind, column.json_type.as_str()) {
+            // A domain, whose base type the description does not name.
+            (T::Other, "boolean") => T::Boolean.into(),
+            (T::Other, "number") => T::Decimal(None).into(),
+            // MySQL's time can be negative or longer than a day.
+            (T::Time(digits), _) if origin == Some(Dialect::MySql) => {
+                Self { kind: T::Interval(digits), ..parsed }
+            }
+            _ => parsed,
+        }
+    }
+
     /// Parses a type name such as `timestamp(3) with time zone`. An unknown type name yields
     /// [`T::Other`].
-    pub(crate) fn parse(origin: Origin, declared: &str) -> Self {
+    pub fn parse(origin: Dialect, declared: &str) -> Self {
         let declared = declared.to_ascii_lowercase();
         // MariaDB appends comments, such as /*M!100301 COMPRESSED*/.
         let declared = declared.split("/*").next().unwrap_or_default().trim();
         let item = declared.trim_end_matches("[]");
-        let (name, sizes, is_plain) = split(item);
+        let (name, sizes, is_plain) = split_type(item);
         let size = |at: usize| sizes.get(at).and_then(|size| u32::try_from(*size).ok());
         let decimal = sizes.first().map(|all| decimal(*all, sizes.get(1).copied().unwrap_or(0)));
         let kind = match origin {
-            Origin::Postgres => postgres(&name, size(0), decimal),
-            Origin::MySql => mysql(&name, size(0), decimal),
-            Origin::Oracle => oracle(&name, size(0), decimal, item),
-            Origin::SqlServer => sql_server(&name, size(0), decimal),
+            Dialect::Postgres => postgres(&name, size(0), decimal),
+            Dialect::MySql => mysql(&name, size(0), decimal),
+            Dialect::Oracle => oracle(&name, size(0), decimal, item),
+            Dialect::SqlServer => sql_server(&name, size(0), decimal),
         };
         let engine = match (origin, kind) {
-            (Origin::Postgres, Some(_)) => Some(Engine::Postgres),
+            (Dialect::Postgres, Some(_)) => Some(Dialect::Postgres),
             // Text is stored as utf8mb4, which may need more bytes than the source's type has.
-            (Origin::MySql, Some(kind)) if !matches!(kind, T::Text(_)) => Some(Engine::MySql),
+            (Dialect::MySql, Some(kind)) if !matches!(kind, T::Text(_)) => Some(Dialect::MySql),
             _ => None,
         };
         let native = engine.filter(|_| is_plain).map(|engine| (engine, declared.to_owned()));
         let kind = kind.filter(|_| item == declared).unwrap_or(T::Other);
         // MySQL removes the padding itself.
-        let is_padded = origin != Origin::MySql
+        let is_padded = origin != Dialect::MySql
             && matches!(kind, T::Text(_))
             && ["character", "bpchar", "char", "nchar"].contains(&name.as_str());
         Self { kind, native, is_padded }
@@ -138,7 +137,7 @@ impl ColumnType {
 
 /// Splits a type declaration such as `decimal(10,2)`. Returns its words, the numbers in its
 /// parentheses, and whether the parentheses contain only numbers.
-pub(super) fn split(declared: &str) -> (String, Vec<i64>, bool) {
+pub fn split_type(declared: &str) -> (String, Vec<i64>, bool) {
     let (mut words, mut sizes, mut is_plain) = (String::new(), Vec::new(), true);
     let mut rest = declared;
     while let Some((head, tail)) = rest.split_once('(') {

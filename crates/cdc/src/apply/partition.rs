@@ -2,32 +2,50 @@
 //! source, and the ends of source transactions.
 
 use bytes::Bytes;
-use highwater_cdc::decode::{DedupState, Overlap};
-use highwater_connector::{Hw, LogRecord, TopicPartition};
+use highwater_connector::{
+    Begin, CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition,
+};
 
-use crate::error::{Result, position_lost};
-use crate::target::Checkpoint;
+use super::{Applied, LastRecord};
+use crate::decode::{DedupState, Overlap};
+
+/// The error for a checkpoint whose position is no longer in the topic.
+#[derive(Debug)]
+pub struct PositionLost(pub String);
+
+impl PositionLost {
+    /// Returns the error that stops a sink, with the sink's own code.
+    pub fn stop(self, code: &'static str) -> ConnectorError {
+        let remedy = format!(
+            "apply what the log still has: highwater connector stop {CONNECTOR_NAME}; highwater offsets \
+         delete {CONNECTOR_NAME}; highwater connector resume {CONNECTOR_NAME}. Then request a \
+         snapshot of the source's tables, which repairs the copy"
+        );
+        ConnectorError::stop(code, ErrorKind::Position, self.0, remedy)
+    }
+}
 
 /// The sink's state for one topic partition. It reflects all records queued for the writer,
 /// including those not yet committed.
 #[derive(Debug, Default)]
-pub(super) struct PartitionState {
+pub struct PartitionState {
     /// The offset of the next record. `None` if there is no checkpoint and no record has been read.
-    pub(super) next_offset: Option<i64>,
-    expected: Option<(i64, i64)>,
+    pub next_offset: Option<i64>,
+    expected: Option<LastRecord>,
     marks: DedupState,
     overlap: Overlap,
     /// Whether a source transaction has begun and not ended.
-    pub(super) is_open: bool,
+    pub is_open: bool,
     /// The key of the previous record, if that was a delete.
-    pub(super) deleted_key: Option<Bytes>,
+    pub deleted_key: Option<Bytes>,
     /// The offsets of bad records that the worker skipped.
-    pub(super) skipped: Vec<i64>,
+    pub skipped: Vec<i64>,
 }
 
 impl PartitionState {
-    pub(super) fn new(checkpoint: &Checkpoint) -> Self {
-        let Checkpoint { next_offset, last_record, marks, .. } = checkpoint.clone();
+    /// Continues after the records that a target has applied.
+    pub fn new(applied: &Applied) -> Self {
+        let Applied { next_offset, last_record, marks, .. } = applied.clone();
         Self { next_offset, expected: last_record, marks, ..Self::default() }
     }
 
@@ -35,10 +53,11 @@ impl PartitionState {
     ///
     /// Fails if the record has the offset of the last applied record but a different timestamp. The
     /// topic was then restored or replaced.
-    pub(super) fn is_applied(&self, record: &LogRecord) -> Result<bool> {
+    pub fn is_applied(&self, record: &LogRecord) -> Result<bool, PositionLost> {
         let LogRecord { from, offset, timestamp, .. } = record;
-        if self.expected.is_some_and(|(at, time)| at == *offset && time != *timestamp) {
-            return Err(position_lost(format!(
+        if self.expected.is_some_and(|last| last.offset == *offset && last.timestamp != *timestamp)
+        {
+            return Err(PositionLost(format!(
                 "offset {offset} of {from} is not the record that the target applied; the log was restored or replaced"
             )));
         }
@@ -47,12 +66,17 @@ impl PartitionState {
 
     /// Checks a jump of the consumer's position from offset `from` to offset `to`. Fails if
     /// retention deleted unapplied records, or if the checkpoint is beyond the end of the log.
-    pub(super) fn check_move(&self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
+    pub fn check_move(
+        &self,
+        partition: &TopicPartition,
+        from: i64,
+        to: i64,
+    ) -> Result<(), PositionLost> {
         match self.next_offset {
-            Some(next) if to < from => Err(position_lost(format!(
+            Some(next) if to < from => Err(PositionLost(format!(
                 "the target's checkpoint is at offset {next} of {partition}, which is beyond the end of the log"
             ))),
-            Some(next) if to > next.max(from) => Err(position_lost(format!(
+            Some(next) if to > next.max(from) => Err(PositionLost(format!(
                 "retention deleted offsets {} to {} of {partition} before the sink applied them",
                 next.max(from),
                 to - 1
@@ -61,22 +85,42 @@ impl PartitionState {
         }
     }
 
-    pub(super) fn is_repeat(&self, hw: &Hw) -> bool {
+    /// Returns true if the source has sent this record before.
+    pub fn is_repeat(&self, hw: &Hw) -> bool {
         self.marks.is_duplicate(hw) || hw.repeats_from_us.is_some() && self.overlap.contains(hw)
     }
 
-    pub(super) fn starts_generation(&self, hw: &Hw) -> bool {
+    /// Returns true if the record has another generation than the one before it.
+    pub fn starts_generation(&self, hw: &Hw) -> bool {
         self.marks.generation != Some(hw.generation)
+    }
+
+    /// Returns where a sink starts. Without a checkpoint, it needs all rows of the source.
+    pub const fn begin(&self) -> Begin {
+        if self.next_offset.is_none() { Begin::Complete } else { Begin::Earliest }
+    }
+
+    /// Takes the last record of a transaction, which the worker has withheld. Returns true if it
+    /// ends the open transaction.
+    pub fn pass_end(&mut self, hw: &Hw) -> bool {
+        let ends = self.is_open && !self.starts_generation(hw) && !self.is_repeat(hw);
+        self.is_open &= !ends;
+        ends
+    }
+
+    /// Returns true if the record belongs to a transaction, and is not marked as its last.
+    pub fn expects_more(hw: &Hw) -> bool {
+        hw.lane.is_some() && hw.count.is_none_or(|count| hw.index.saturating_add(1) < count)
     }
 
     /// Updates the partition's state for a new record. Returns true if the record implicitly ends
     /// an open source transaction, whose last record never arrived.
-    pub(super) fn advance(&mut self, hw: &Hw, is_trail: bool) -> bool {
+    pub fn advance(&mut self, hw: &Hw, is_trail: bool) -> bool {
         let is_other =
             self.starts_generation(hw) || hw.lane.is_some() && self.marks.within(hw).is_none();
         let ends_previous = self.is_open && is_other;
         self.is_open = match hw.lane {
-            Some(_) => is_trail && hw.count.is_none_or(|count| hw.index.saturating_add(1) < count),
+            Some(_) => is_trail && Self::expects_more(hw),
             // A restarted source can repeat snapshot rows in the middle of a transaction.
             None => self.is_open && !is_other,
         };

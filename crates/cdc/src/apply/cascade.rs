@@ -1,0 +1,40 @@
+//! Detects foreign key actions, such as `ON DELETE CASCADE`, whose effects the source does not log.
+
+use highwater_connector::{Cascade, CascadeColumn, KeyAction};
+
+use super::Cell;
+
+/// Returns true if a change of a parent row may have run the action of `key`. `new` is `None` for a
+/// delete, and `index_of` finds a column in the rows.
+pub fn runs_action<T: PartialEq>(
+    key: &Cascade,
+    old: &[Cell<T>],
+    new: Option<&[Cell<T>]>,
+    index_of: impl Fn(&CascadeColumn) -> Option<usize>,
+) -> bool {
+    let Some(new) = new else { return key.on_delete != KeyAction::None };
+    let may_change =
+        |column| index_of(column).is_none_or(|at| !new[at].is_missing() && new[at] != old[at]);
+    key.on_update != KeyAction::None
+        && (key.parent_columns.is_empty() || key.parent_columns.iter().any(may_change))
+}
+
+/// Returns the indexes of the foreign key `first` and of every key whose action it can trigger,
+/// directly or indirectly.
+pub fn reached_keys(keys: &[&Cascade], first: usize) -> Vec<usize> {
+    let (mut reached, mut next) = (vec![first], 0);
+    while let Some(key) = reached.get(next).map(|index| keys[*index]) {
+        let deletes = key.on_delete == KeyAction::Cascade;
+        for (index, other) in
+            keys.iter().enumerate().filter(|(_, other)| other.parent_id == key.table_id)
+        {
+            let is_set = |column| key.columns.is_empty() || key.columns.contains(column);
+            let acts = deletes || other.parent_columns.iter().any(is_set);
+            if acts && !reached.contains(&index) {
+                reached.push(index);
+            }
+        }
+        next += 1;
+    }
+    reached
+}

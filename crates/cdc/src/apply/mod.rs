@@ -1,0 +1,25 @@
+//! The parts that all sinks share which apply a trail to tables exactly once.
+//!
+//! A sink stores [`Applied`] with its rows, and resumes from it with a [`PartitionState`], which
+//! finds repeated records and the ends of source transactions. [`Descriptions`] and [`ColumnType`]
+//! give a record's columns, and [`Members`] reads their values.
+
+mod cascade;
+mod checkpoint;
+mod column_type;
+mod history;
+mod number;
+mod partition;
+mod record;
+mod row;
+mod sql_type;
+
+pub use cascade::{reached_keys, runs_action};
+pub use checkpoint::{Applied, LastRecord, StoredMarks};
+pub use column_type::{ColumnType, dialect_of, split_type};
+pub use history::{HISTORY_COLUMNS, HistoryEntry};
+pub use number::significant;
+pub use partition::{PartitionState, PositionLost};
+pub use record::{Descriptions, ROW_ID, has_source_text, row_id};
+pub use row::{Cell, Images, InvalidImage, Members, decode_binary, join_keys, key_text};
+pub use sql_type::SqlType;
