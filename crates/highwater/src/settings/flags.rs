@@ -36,8 +36,11 @@ pub(crate) struct ServerFlags {
     /// Origin whose browser pages may open streams, such as https://app.example.com. Repeatable.
     #[arg(long, value_name = "ORIGIN")]
     pub(crate) allow_origin: Vec<String>,
-    /// URL that HTTP sinks may post to, including the paths below it. Repeatable. Replaces
-    /// worker.allowed_urls.
+    /// Existing folder that connectors may read and write. Repeatable. Replaces worker.allowed_paths.
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) allow_path: Vec<String>,
+    /// URL that HTTP and Iceberg sinks may contact, including the paths below it. Repeatable.
+    /// Replaces worker.allowed_urls.
     #[arg(long, value_name = "URL")]
     pub(crate) allow_url: Vec<String>,
     /// Environment variable that connector configurations may reference as ${env:NAME}. Repeatable.
@@ -76,6 +79,16 @@ pub(crate) struct ServerFlags {
     /// starting the server.
     #[arg(long)]
     pub(crate) check: bool,
+    #[arg(skip)]
+    pub(crate) also_allowed: Vec<AllowedEntry>,
+}
+
+/// An entry that a foreground server adds to an allow-list, because its own command line needs it.
+#[derive(Clone, Debug)]
+pub(crate) struct AllowedEntry {
+    /// The list's setting, such as `worker.allowed_urls`.
+    pub(crate) key: &'static str,
+    pub(crate) value: String,
 }
 
 /// Parses and resolves `HOST:PORT`. If the host name has several addresses, prefers IPv4, because
@@ -118,6 +131,7 @@ impl ServerFlags {
             ("http.advertise", self.http_advertise.clone()),
             ("http.allowed_origins", Some(self.allow_origin.join(",")).filter(|it| !it.is_empty())),
             ("worker.allowed_env", Some(self.allow_env.join(",")).filter(|it| !it.is_empty())),
+            ("worker.allowed_paths", Some(self.allow_path.join(",")).filter(|it| !it.is_empty())),
             ("worker.allowed_urls", Some(self.allow_url.join(",")).filter(|it| !it.is_empty())),
             ("insecure_listen", self.insecure_listen.then(|| "true".to_owned())),
             ("worker.debezium_defaults", self.debezium_defaults.then(|| "true".to_owned())),

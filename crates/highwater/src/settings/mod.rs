@@ -9,7 +9,8 @@ mod flags;
 mod toml_file;
 mod worker;
 
-pub(crate) use flags::{LogFormat, ServerFlags, socket_address};
+pub(crate) use flags::{AllowedEntry, LogFormat, ServerFlags, socket_address};
+pub(crate) use worker::ALLOWED_ENV;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -178,8 +179,8 @@ const STREAM_CONNECTIONS: &str =
 const PRODUCER_EXPIRATION: &str = "How long a partition retains the state of an idle producer to deduplicate its retries, in milliseconds. A producer with an open transaction never expires. Kafka's producer.id.expiration.ms.";
 /// Key that lists the folders inside which connectors may open files (rule A4).
 pub(crate) const ALLOWED_PATHS: &str = "worker.allowed_paths";
-const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors may read and write, and that references such as ${file:PATH:KEY} may point into, after symbolic links are resolved. Anyone who can create connectors gets the server user's access to these folders, so never list a folder that contains the server's data, configuration or keys. Empty: connectors cannot open any file.";
-const ALLOWED_URLS_TEXT: &str = "URLs that HTTP sinks may post to, such as https://app.example.com/hooks. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Anyone who can create connectors can send requests to them from this server. Empty: none.";
+const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors and Iceberg sinks may read and write, and that references such as ${file:PATH:KEY} may point into, after symbolic links are resolved. Anyone who can create connectors gets the server user's access to these folders, so never list a folder that contains the server's data, configuration or keys. Empty: connectors cannot open any file.";
+const ALLOWED_URLS_TEXT: &str = "URLs that HTTP sinks may post to, such as https://app.example.com/hooks, and the catalogs and S3 servers that Iceberg sinks may contact. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Anyone who can create connectors can send requests to them from this server. Empty: none.";
 const MILLIS: KeyType = KeyType::Int { min: 1, max: i64::MAX };
 const CONNECTIONS: KeyType = KeyType::Int { min: 1, max: 1_000_000 };
 const PARTITIONS: KeyType = KeyType::Int { min: 1, max: highwater_log::MAX_PARTITIONS as i64 };
@@ -368,12 +369,28 @@ fn read(text: &str, path: &Path) -> Result<Values, CliError> {
     toml_file::read(text).map_err(|cause| invalid(&format!("{}: {cause}", path.display())))
 }
 
+fn add_allowed(values: &mut Values, entries: &[AllowedEntry]) -> Result<(), CliError> {
+    for AllowedEntry { key, value } in entries {
+        // The part before the comma would be allowed instead.
+        if value.contains(',') {
+            let what = format!("the target cannot be added to {key}, because it contains a comma");
+            return Err(
+                CliError::usage(what).remedy("choose a path without one; in a URL, write %2C")
+            );
+        }
+        let list = values.entry((*key).to_owned()).or_default();
+        *list = if list.is_empty() { value.clone() } else { format!("{list},{value}") };
+    }
+    Ok(())
+}
+
 fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Settings, CliError> {
     let definition = definition();
     // Some keys are rejected with a cluster and others without one. A default that the file spells
     // out requests nothing, so it counts as an absent key.
     values.retain(|name, value| !is_default(&definition, name, value));
     values.extend(flags.values());
+    add_allowed(&mut values, &flags.also_allowed)?;
     let apache = apache(&values, place)?;
     let config = definition.parse(&values, &[]).map_err(|problems| refused(place, &problems))?;
     let one = |problem| refused(place, &[problem]);

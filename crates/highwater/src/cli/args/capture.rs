@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::settings::socket_address;
+use crate::settings::{AllowedEntry, socket_address};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -53,7 +53,7 @@ pub(crate) struct CaptureArguments {
 
 /// Flags for the foreground server, which a command starts in its own process if no server is
 /// running.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct ForegroundArguments {
     /// Configuration file (TOML) of the foreground server.
     #[arg(long, env = "HIGHWATER_CONFIG")]
@@ -67,4 +67,6 @@ pub(crate) struct ForegroundArguments {
     /// Kafka address of the foreground server. [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT", value_parser = socket_address)]
     pub(crate) kafka_listen: Option<SocketAddr>,
+    #[arg(skip)]
+    pub(crate) also_allowed: Vec<AllowedEntry>,
 }

@@ -100,6 +100,7 @@ pub(super) async fn with_server(
         data_dir: arguments.data_dir.clone(),
         http_listen: arguments.http_listen,
         kafka_listen: arguments.kafka_listen,
+        also_allowed: arguments.also_allowed.clone(),
         // The connectors' errors and warnings are printed from their status.
         log_level: std::env::var("HIGHWATER_LOG")
             .ok()
