@@ -32,11 +32,12 @@ impl AllowedUrls {
         (1..).zip(entries).map(entry).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Checks that `url` is under an allowed prefix. The error message explains how to allow it.
+    /// Checks that `url` is under an allowed prefix.
     ///
-    /// The message shows only the URL's scheme, host and port, because many services put a secret
-    /// token in the path.
-    pub(crate) fn check(&self, url: &Url) -> Result<(), String> {
+    /// # Errors
+    /// The message explains how to allow the URL. It shows only the scheme, host and port, because
+    /// many services put a secret token in the path.
+    pub fn check(&self, url: &Url) -> Result<(), String> {
         if self.0.iter().any(|prefix| covers(prefix, url)) {
             return Ok(());
         }

@@ -13,10 +13,17 @@ use crate::value::{Map, Struct, Value};
 const FREE: usize = 1024;
 
 /// Decodes one value, which must use all of `bytes`.
-pub(super) fn value(node: &Node, bytes: &[u8]) -> Result<Value, DataError> {
+pub(super) fn value(node: &Node, mut bytes: &[u8]) -> Result<Value, DataError> {
+    let value = next(node, &mut bytes)?;
+    if bytes.is_empty() { Ok(value) } else { Err(unfit("unexpected bytes after the value")) }
+}
+
+/// Decodes the first value of `bytes`, and advances `bytes` past it.
+pub(super) fn next(node: &Node, bytes: &mut &[u8]) -> Result<Value, DataError> {
     let mut reader = Reader { rest: bytes, left: bytes.len() + node.size + FREE };
     let value = reader.value(node)?;
-    if reader.rest.is_empty() { Ok(value) } else { Err(unfit("unexpected bytes after the value")) }
+    *bytes = reader.rest;
+    Ok(value)
 }
 
 struct Reader<'a> {

@@ -94,4 +94,12 @@ impl AvroSchema {
         let schema = self.root.schema.clone().filter(|_| !value.is_null());
         Ok(SchemaAndValue { schema, value })
     }
+
+    /// Decodes the first value of `bytes`, and advances `bytes` past it.
+    ///
+    /// # Errors
+    /// Fails if the bytes do not match the schema.
+    pub fn decode_next(&self, bytes: &mut &[u8]) -> Result<Value, DataError> {
+        decode::next(&self.root, bytes)
+    }
 }

@@ -1,0 +1,273 @@
+//! A catalog that consists only of files, in the layout of Iceberg's Hadoop catalog.
+//!
+//! The highest `metadata/vN.metadata.json` is a table's current version. A commit creates the next
+//! one with an operation that fails if it exists. `version-hint.text` is only for other readers.
+
+use std::fs::File;
+
+use uuid::Uuid;
+
+use super::name::{escape, unescape};
+use super::{Catalog, Commit, LoadedTable, TableName};
+use crate::error::{Error, Result};
+use crate::format::{PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update};
+use crate::storage::{Location, Storage, if_found};
+
+pub(super) const LOCK_FILE: &str = ".highwater.lock";
+
+pub(super) struct FileCatalog {
+    pub(super) storage: Storage,
+    pub(super) warehouse: String,
+}
+
+struct Version {
+    number: usize,
+    table: LoadedTable,
+}
+
+impl FileCatalog {
+    fn lock(&self) -> Result<Option<File>> {
+        self.storage.lock(&format!("{}/{LOCK_FILE}", self.warehouse))
+    }
+
+    fn metadata_folder(&self, name: &TableName) -> String {
+        name.folder(&self.warehouse) + "/metadata"
+    }
+
+    fn version_file(&self, name: &TableName, number: usize) -> String {
+        format!("{}/v{number}.metadata.json", self.metadata_folder(name))
+    }
+
+    fn hint_file(&self, name: &TableName) -> String {
+        self.metadata_folder(name) + "/version-hint.text"
+    }
+
+    /// Lists a table's versions in ascending order.
+    fn versions(&self, name: &TableName) -> Result<Vec<usize>> {
+        let mut numbers = Vec::new();
+        for file in self.storage.list(&self.metadata_folder(name))? {
+            let Some(stem) = file.name.strip_suffix(".metadata.json") else { continue };
+            match stem.strip_prefix('v').map(str::parse::<u32>) {
+                Some(Ok(number)) => numbers.push(number as usize),
+                // Spark stages a version under a random name.
+                _ if Uuid::try_parse(stem).is_ok() || stem.starts_with('.') => {}
+                _ => {
+                    let what = "the table is also written through another catalog, or with compressed metadata";
+                    return Err(Error::Invalid(format!("{}: {what}", file.location)));
+                }
+            }
+        }
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    fn current(&self, name: &TableName) -> Result<Option<Version>> {
+        let Some(number) = self.versions(name)?.pop() else { return Ok(None) };
+        let metadata_location = self.version_file(name, number);
+        let json =
+            if_found(self.storage.read(&metadata_location))?.ok_or_else(|| overtaken(name))?;
+        let metadata =
+            TableMetadata::parse(&json).map_err(|error| error.context(&metadata_location))?;
+        let folder = name.folder(&self.warehouse);
+        // Maintenance of a copy would delete the files of the original.
+        if !Location::same(&metadata.location, &folder) {
+            return Err(Error::Invalid(format!(
+                "the table in {folder} was moved or copied from {}, and still refers to the files there",
+                metadata.location
+            )));
+        }
+        let table = LoadedTable { name: name.clone(), metadata, metadata_location };
+        Ok(Some(Version { number, table }))
+    }
+
+    /// Stores a version. Returns `None` if another writer took its number.
+    fn publish(
+        &self,
+        name: &TableName,
+        number: usize,
+        metadata: TableMetadata,
+    ) -> Result<Option<LoadedTable>> {
+        let metadata_location = self.version_file(name, number);
+        if !self.storage.publish(&metadata_location, serde_json::to_vec(&metadata)?.into())? {
+            return Ok(None);
+        }
+        let versions = self.update_hint(name, number)?;
+        // S3 has no lock, so a stalled writer can recreate a version that was already removed.
+        if versions.last().is_none_or(|newest| *newest > number + PREVIOUS_VERSIONS) {
+            return Err(overtaken(name));
+        }
+        for old in versions.into_iter().filter(|old| old + PREVIOUS_VERSIONS < number) {
+            if let Err(error) = self.storage.delete(&self.version_file(name, old)) {
+                tracing::warn!("an old metadata file could not be removed: {error}");
+                break;
+            }
+        }
+        Ok(Some(LoadedTable { name: name.clone(), metadata, metadata_location }))
+    }
+
+    /// Writes the hint, and corrects it if a newer version exists. Returns all versions.
+    fn update_hint(&self, name: &TableName, number: usize) -> Result<Vec<usize>> {
+        // Several readers reject a hint that ends with a line break.
+        let write =
+            |number: usize| self.storage.replace(&self.hint_file(name), number.to_string().into());
+        write(number)?;
+        let versions = self.versions(name)?;
+        if let Some(newest) = versions.last().filter(|newest| **newest != number) {
+            write(*newest)?;
+        }
+        Ok(versions)
+    }
+
+    fn hint(&self, name: &TableName) -> Result<Option<usize>> {
+        let text = if_found(self.storage.read(&self.hint_file(name)))?;
+        Ok(text.and_then(|text| std::str::from_utf8(&text).ok()?.parse().ok()))
+    }
+
+    /// Deletes the current version last, so that an interruption does not revive an older one.
+    fn remove(&self, name: &TableName) -> Result<()> {
+        self.storage.delete(&self.hint_file(name))?;
+        for number in self.versions(name)? {
+            let file = self.version_file(name, number);
+            self.storage.delete(&file)?;
+            self.storage.sync_deletion(&file)?;
+        }
+        Ok(())
+    }
+
+    /// Rejects an S3 server that ignores `If-None-Match`, on which commits could be lost.
+    fn check_conditional_writes(&self) -> Result<()> {
+        let probe = format!("{}/.highwater-probe-{}", self.warehouse, Uuid::new_v4());
+        self.storage.write(&probe, "first")?;
+        let overwritten = self.storage.publish(&probe, "second".into());
+        self.storage.delete(&probe)?;
+        if overwritten? {
+            let what = "the server ignores If-None-Match, so it is safe only with a REST catalog";
+            return Err(Error::Rejected(format!("{}: {what}", self.warehouse)));
+        }
+        Ok(())
+    }
+
+    fn subfolders(&self, folder: &str) -> Result<Vec<String>> {
+        let folders = self.storage.children(folder)?.folders;
+        let mut names: Vec<_> = folders.iter().filter_map(|folder| unescape(folder)).collect();
+        names.sort();
+        Ok(names)
+    }
+}
+
+fn overtaken(name: &TableName) -> Error {
+    Error::Unavailable(format!("another writer changed table {name} at the same time"))
+}
+
+impl Catalog for FileCatalog {
+    fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    fn peek(&self, name: &TableName) -> Result<Option<LoadedTable>> {
+        Ok(self.current(name)?.map(|current| current.table))
+    }
+
+    fn load(&self, name: &TableName) -> Result<Option<LoadedTable>> {
+        let Some(current) = self.current(name)? else { return Ok(None) };
+        // After a crash between a commit and its hint, most readers would see old rows.
+        if self.hint(name)? != Some(current.number) {
+            let _lock = self.lock()?;
+            let newest = self.versions(name)?.pop().ok_or_else(|| overtaken(name))?;
+            if self.hint(name)? != Some(newest) {
+                self.update_hint(name, newest)?;
+            }
+        }
+        Ok(Some(current.table))
+    }
+
+    fn create(
+        &self,
+        name: &TableName,
+        schema: &Schema,
+        properties: &Properties,
+    ) -> Result<LoadedTable> {
+        let lock = self.lock()?;
+        if self.versions(name)?.is_empty() {
+            if lock.is_none() {
+                self.check_conditional_writes()?;
+            }
+            let metadata =
+                TableMetadata::new(name.folder(&self.warehouse), schema, properties.clone());
+            self.publish(name, 1, metadata)?;
+        }
+        drop(lock);
+        self.load_existing(name)
+    }
+
+    fn commit(
+        &self,
+        base: &LoadedTable,
+        requirements: &[Requirement],
+        updates: &[Update],
+    ) -> Result<Commit> {
+        let _lock = self.lock()?;
+        let Some(Version { number, table }) = self.current(&base.name)? else {
+            return Ok(Commit::Conflict);
+        };
+        table.metadata.check_writable()?;
+        if !table.metadata.accepts(requirements, updates) {
+            return Ok(Commit::Conflict);
+        }
+        let metadata = table.metadata.updated(&table.metadata_location, updates);
+        Ok(match self.publish(&base.name, number + 1, metadata) {
+            Ok(Some(table)) => Commit::Committed(Box::new(table)),
+            Ok(None) => Commit::Conflict,
+            Err(error) => Commit::Unknown(error),
+        })
+    }
+
+    fn namespaces(&self) -> Result<Vec<String>> {
+        self.subfolders(&self.warehouse)
+    }
+
+    fn list(&self, namespace: &str) -> Result<Vec<TableName>> {
+        let mut tables = Vec::new();
+        for name in self.subfolders(&format!("{}/{}", self.warehouse, escape(namespace)))? {
+            let name = TableName::new(namespace, name);
+            match self.versions(&name) {
+                Ok(versions) if !versions.is_empty() => tables.push(name),
+                // The folder of a dropped table, or of another catalog's table.
+                Ok(_) | Err(Error::Invalid(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(tables)
+    }
+
+    fn rename(&self, from: &TableName, to: &TableName) -> Result<()> {
+        let lock = self.lock()?;
+        let Some(source) = self.current(from)?.filter(|_| from != to) else {
+            drop(lock);
+            return self.load_existing(to).map(drop);
+        };
+        let (mut number, mut metadata) = (source.number, source.table.metadata);
+        if let Some(target) = self.current(to)? {
+            let is_alias = Location::same(&metadata.location, &target.table.metadata.location);
+            if is_alias || target.table.metadata.table_uuid != metadata.table_uuid {
+                return Err(Error::Rejected(format!(
+                    "table {from} cannot be renamed, because table {to} exists"
+                )));
+            }
+            // An interrupted rename left both names. Either may have had commits since.
+            number = target.number;
+            if target.table.metadata.last_sequence_number >= metadata.last_sequence_number {
+                metadata = target.table.metadata;
+            }
+        }
+        metadata.location = to.folder(&self.warehouse);
+        metadata.metadata_log.clear();
+        self.publish(to, number + 1, metadata)?.ok_or_else(|| overtaken(to))?;
+        self.remove(from)
+    }
+
+    fn drop_table(&self, name: &TableName) -> Result<()> {
+        let _lock = self.lock()?;
+        self.remove(name)
+    }
+}

@@ -1,0 +1,49 @@
+//! Table names, and their form in paths and URLs.
+
+use std::fmt;
+
+use percent_encoding::percent_decode_str;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct TableName {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+impl TableName {
+    pub(crate) fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
+        Self { namespace: namespace.into(), name: name.into() }
+    }
+
+    /// Returns the table's folder in a warehouse.
+    pub(super) fn folder(&self, warehouse: &str) -> String {
+        format!("{warehouse}/{}/{}", escape(&self.namespace), escape(&self.name))
+    }
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.namespace, self.name)
+    }
+}
+
+/// Turns any name into one path segment. REST catalogs need this too, because they derive a
+/// table's folder from its name. The escape character is not `%`, which some readers decode.
+pub(super) fn escape(name: &str) -> String {
+    let mut escaped = String::new();
+    for character in name.chars() {
+        if character.is_alphanumeric() || matches!(character, '_' | '-') {
+            escaped.push(character);
+        } else {
+            escaped.extend(character.to_string().bytes().map(|byte| format!("~{byte:02x}")));
+        }
+    }
+    if escaped.is_empty() { "~".to_owned() } else { escaped }
+}
+
+/// Reverses [`escape`]. Returns `None` for a segment that it cannot have produced.
+pub(super) fn unescape(segment: &str) -> Option<String> {
+    let encoded = segment.trim_end_matches('~').replace('~', "%");
+    let name = percent_decode_str(&encoded).decode_utf8().ok()?;
+    (escape(&name) == segment).then(|| name.into_owned())
+}

@@ -1,0 +1,315 @@
+//! The settings that select a catalog and its storage. Errors never quote a secret or a URL.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::Importance::{High, Low, Medium};
+use highwater_connector::KeyType::{Int, Password, String as Text};
+use highwater_connector::{AllowedPaths, Config, ConfigKey, Problem};
+use highwater_net::tls::{self, ClientConfig, ClientTls, Pem, PemPlace, Verification, rustls};
+use reqwest::Url;
+
+use super::Catalog;
+use super::files::{FileCatalog, LOCK_FILE};
+use super::login::{Login, OAuth2};
+use super::rest::RestCatalog;
+use super::rest_client::RestClient;
+use crate::error::Result;
+use crate::storage::{Credentials, Http, Location, S3, S3Settings, Storage, UrlCheck, base_url};
+
+pub(super) const WAREHOUSE: &str = "iceberg.warehouse";
+pub(super) const CATALOG_URI: &str = "iceberg.catalog.uri";
+pub(super) const PREFIX: &str = "iceberg.catalog.prefix";
+pub(super) const TOKEN: &str = "iceberg.catalog.token";
+pub(super) const CREDENTIAL: &str = "iceberg.catalog.credential";
+pub(super) const OAUTH2_URI: &str = "iceberg.catalog.oauth2.uri";
+pub(super) const OAUTH2_SCOPE: &str = "iceberg.catalog.oauth2.scope";
+pub(super) const SIGV4_SERVICE: &str = "iceberg.catalog.sigv4.service";
+pub(super) const ENDPOINT: &str = "iceberg.s3.endpoint";
+pub(super) const REGION: &str = "iceberg.s3.region";
+pub(super) const KEY_ID: &str = "iceberg.s3.access.key.id";
+pub(super) const SECRET_KEY: &str = "iceberg.s3.secret.access.key";
+pub(super) const SESSION_TOKEN: &str = "iceberg.s3.session.token";
+pub(super) const METADATA_ENDPOINT: &str = "iceberg.s3.metadata.endpoint";
+const TLS_CA: &str = "iceberg.tls.ca";
+const TIMEOUT: &str = "iceberg.request.timeout.ms";
+
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
+
+const KEYS: &[ConfigKey] = &highwater_connector::keys! {
+    /// Location of the tables: the absolute path of a folder in `worker.allowed_paths`, or
+    /// `s3://BUCKET/PREFIX`. With a REST catalog, the warehouse to request from it, if it needs one.
+    WAREHOUSE: Text, Some(""), High;
+    /// URL of a REST catalog, without `/v1`. Like every URL of this sink, it must match
+    /// `worker.allowed_urls`. Empty: the tables are found by their folders.
+    CATALOG_URI: Text, Some(""), High;
+    /// Path after `/v1/` in the REST catalog's URLs, for a catalog that does not announce it.
+    PREFIX: Text, Some(""), Low;
+    /// Bearer token for the REST catalog.
+    TOKEN: Password, Some(""), Medium;
+    /// OAuth2 client credentials for the REST catalog, as `CLIENT_ID:CLIENT_SECRET`.
+    CREDENTIAL: Password, Some(""), Medium;
+    /// URL of the OAuth2 token endpoint. Empty: the catalog's `/v1/oauth/tokens`.
+    OAUTH2_URI: Text, Some(""), Low;
+    /// Scope of the OAuth2 token.
+    OAUTH2_SCOPE: Text, Some("catalog"), Low;
+    /// Service name, such as `glue` or `s3tables`, with which catalog requests are signed, using the
+    /// S3 credentials and region. Empty: they are not signed.
+    SIGV4_SERVICE: Text, Some(""), Medium;
+    /// URL of the S3 server, without the bucket. Empty: Amazon S3 in the region.
+    ENDPOINT: Text, Some(""), Medium;
+    /// Region of the bucket.
+    REGION: Text, Some(DEFAULT_REGION), Medium;
+    /// Access key ID for S3.
+    KEY_ID: Password, Some(""), Medium;
+    /// Secret access key for S3.
+    SECRET_KEY: Password, Some(""), Medium;
+    /// Session token of temporary S3 keys.
+    SESSION_TOKEN: Password, Some(""), Low;
+    /// URL of the instance metadata service that supplies S3 credentials instead of keys. Empty: no
+    /// such service is contacted.
+    METADATA_ENDPOINT: Text, Some(""), Low;
+    /// Trusted certificate authorities for S3 and the catalog as PEM text, usually `${file:PATH}`.
+    /// Empty: the operating system's authorities are trusted.
+    TLS_CA: Text, Some(""), Low;
+    /// Timeout of one request to S3 or the catalog, including the transfer.
+    TIMEOUT: Int { min: 1, max: 600_000 }, Some("60000"), Low;
+};
+
+pub(crate) fn keys() -> Vec<ConfigKey> {
+    KEYS.to_vec()
+}
+
+/// The folders and URLs that the server's operator allows the sink to use.
+#[derive(Clone)]
+pub struct Allowed {
+    paths: AllowedPaths,
+    urls: UrlCheck,
+}
+
+impl Allowed {
+    /// Allows the folders in `paths`, and the URLs for which `check_url` succeeds.
+    pub fn new(
+        paths: AllowedPaths,
+        check_url: impl Fn(&Url) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { paths, urls: Arc::new(check_url) }
+    }
+}
+
+/// The validated settings of a catalog and its storage.
+#[derive(Clone)]
+pub(crate) struct Target {
+    kind: Kind,
+    warehouse: String,
+    s3: S3Settings,
+    tls: ClientConfig,
+    timeout: Duration,
+    allowed: Allowed,
+}
+
+#[derive(Clone)]
+enum Kind {
+    Folder,
+    Bucket,
+    Rest { uri: String, prefix: String, login: Login },
+}
+
+impl Target {
+    /// Validates the settings without sending a request.
+    pub(crate) fn read(config: &Config, allowed: &Allowed) -> Result<Self, Problem> {
+        let s3 = s3_settings(config, allowed)?;
+        let mut warehouse = config.text(WAREHOUSE).to_owned();
+        let kind = if let Some(uri) = allowed_url(config, CATALOG_URI, allowed)? {
+            let prefix = config.text(PREFIX).trim_matches('/').to_owned();
+            Kind::Rest { login: login(config, &uri, allowed)?, uri, prefix }
+        } else if warehouse.is_empty() {
+            return Err(Problem::new(
+                WAREHOUSE,
+                format!("is required unless {CATALOG_URI} is set"),
+            ));
+        } else {
+            reject(
+                config,
+                &[PREFIX, TOKEN, CREDENTIAL, OAUTH2_URI, SIGV4_SERVICE],
+                "has no effect without a REST catalog",
+            )?;
+            match warehouse_location(config.text(WAREHOUSE))
+                .map_err(|why| Problem::new(WAREHOUSE, why))?
+            {
+                Location::Local(folder) => {
+                    reject(
+                        config,
+                        &[ENDPOINT, KEY_ID, METADATA_ENDPOINT, TLS_CA],
+                        "has no effect on a folder",
+                    )?;
+                    let resolved = allowed.paths.resolve(&folder.join(LOCK_FILE));
+                    resolved.map_err(|error| {
+                        let why = error.to_string().replace(&format!("/{LOCK_FILE}"), "");
+                        Problem::new(WAREHOUSE, format!("cannot be used: {why}"))
+                    })?;
+                    let folder: std::path::PathBuf = folder.components().collect();
+                    warehouse = format!("file://{}", folder.display());
+                    Kind::Folder
+                }
+                Location::S3 { bucket, .. } => {
+                    check_allowed(ENDPOINT, &format!("{}/{bucket}", s3.endpoint), allowed)?;
+                    warehouse = warehouse.trim_end_matches('/').to_owned();
+                    Kind::Bucket
+                }
+            }
+        };
+        let needs_credentials =
+            matches!(kind, Kind::Bucket) || config.given(SIGV4_SERVICE).is_some();
+        if needs_credentials && s3.credentials.is_none() {
+            return Err(Problem::new(
+                KEY_ID,
+                format!("is required unless {METADATA_ENDPOINT} is set"),
+            ));
+        }
+        let tls = tls_config(config, &kind)?;
+        Ok(Self {
+            kind,
+            warehouse,
+            s3,
+            tls,
+            timeout: config.millis(TIMEOUT),
+            allowed: allowed.clone(),
+        })
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(self.kind, Kind::Folder)
+    }
+
+    pub(crate) fn connect(&self) -> Result<Arc<dyn Catalog>> {
+        let Self { kind, warehouse, s3, tls, timeout, allowed } = self.clone();
+        let http = Http::new(tls, allowed.urls, timeout)?;
+        let s3 = Arc::new(S3::new(s3, http.clone())?);
+        let storage = Storage::new(allowed.paths, Arc::clone(&s3));
+        Ok(match kind {
+            Kind::Folder | Kind::Bucket => Arc::new(FileCatalog { storage, warehouse }),
+            Kind::Rest { uri, prefix, login } => {
+                let client = RestClient::new(http, login, s3);
+                Arc::new(RestCatalog::connect(client, storage, &uri, &prefix, &warehouse)?)
+            }
+        })
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.kind {
+            Kind::Folder => f.write_str(self.warehouse.trim_start_matches("file://")),
+            Kind::Bucket => write!(f, "{} at {}", self.warehouse, self.s3.endpoint),
+            Kind::Rest { uri, prefix, .. } if !prefix.is_empty() => write!(f, "{prefix} at {uri}"),
+            Kind::Rest { uri, .. } if self.warehouse.is_empty() => f.write_str(uri),
+            Kind::Rest { uri, .. } => write!(f, "{} at {uri}", self.warehouse),
+        }
+    }
+}
+
+/// Parses the location of a warehouse without a REST catalog.
+pub(super) fn warehouse_location(text: &str) -> Result<Location<'_>, &'static str> {
+    if text.contains(['#', '?', '%', '*']) || text.contains(char::is_control) {
+        return Err(
+            "must not contain #, ?, %, * or control characters, which readers misinterpret",
+        );
+    }
+    Location::parse(text)
+}
+
+pub(super) fn amazon_endpoint(region: &str) -> String {
+    format!("https://s3.{region}.amazonaws.com")
+}
+
+fn url(config: &Config, key: &str) -> Result<Option<String>, Problem> {
+    config.given(key).map(base_url).transpose().map_err(|why| Problem::new(key, why))
+}
+
+fn allowed_url(config: &Config, key: &str, allowed: &Allowed) -> Result<Option<String>, Problem> {
+    url(config, key)?.map(|url| check_allowed(key, &url, allowed).map(|()| url)).transpose()
+}
+
+fn check_allowed(key: &str, url: &str, allowed: &Allowed) -> Result<(), Problem> {
+    let url = Url::parse(url).map_err(|error| Problem::new(key, format!("is invalid: {error}")))?;
+    (allowed.urls)(&url).map_err(|why| Problem::new(key, why))
+}
+
+/// Fails if one of `keys` is set.
+fn reject(config: &Config, keys: &[&str], why: &str) -> Result<(), Problem> {
+    let given = keys.iter().find(|key| config.given(key).is_some());
+    given.map_or(Ok(()), |key| Err(Problem::new(key, why)))
+}
+
+/// Reads a secret. One from a file often ends with a line break.
+fn secret(config: &Config, key: &str) -> Result<Option<String>, Problem> {
+    let value = config.given(key).map(str::trim);
+    if value.is_some_and(|value| value.contains(char::is_control)) {
+        return Err(Problem::new(key, "must not contain line breaks or other control characters"));
+    }
+    Ok(value.map(str::to_owned))
+}
+
+/// Reads a name that becomes part of a host name or a signature.
+fn identifier(config: &Config, key: &str) -> Result<Option<String>, Problem> {
+    if !config.text(key).bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
+        return Err(Problem::new(key, "must contain only letters, digits, '-' and '_'"));
+    }
+    Ok(config.given(key).map(str::to_owned))
+}
+
+fn s3_settings(config: &Config, allowed: &Allowed) -> Result<S3Settings, Problem> {
+    let region = identifier(config, REGION)?.unwrap_or_else(|| DEFAULT_REGION.to_owned());
+    let endpoint = url(config, ENDPOINT)?.unwrap_or_else(|| amazon_endpoint(&region));
+    let credentials = if let Some(key_id) = secret(config, KEY_ID)? {
+        reject(config, &[METADATA_ENDPOINT], &format!("cannot be combined with {KEY_ID}"))?;
+        let missing = || Problem::new(SECRET_KEY, format!("is required with {KEY_ID}"));
+        let secret_key = secret(config, SECRET_KEY)?.ok_or_else(missing)?;
+        Some(Credentials::Keys { key_id, secret_key, token: secret(config, SESSION_TOKEN)? })
+    } else {
+        reject(config, &[SECRET_KEY, SESSION_TOKEN], &format!("has no effect without {KEY_ID}"))?;
+        allowed_url(config, METADATA_ENDPOINT, allowed)?.map(Credentials::Instance)
+    };
+    Ok(S3Settings { endpoint, region, credentials })
+}
+
+fn login(config: &Config, catalog: &str, allowed: &Allowed) -> Result<Login, Problem> {
+    if let Some(credential) = secret(config, CREDENTIAL)? {
+        reject(config, &[TOKEN, SIGV4_SERVICE], &format!("cannot be combined with {CREDENTIAL}"))?;
+        let (client_id, client_secret) = credential.split_once(':').unwrap_or(("", &credential));
+        let url = match allowed_url(config, OAUTH2_URI, allowed)? {
+            // A final slash is significant here.
+            Some(_) => config.text(OAUTH2_URI).trim().to_owned(),
+            None => format!("{catalog}/v1/oauth/tokens"),
+        };
+        return Ok(Login::OAuth2(OAuth2 {
+            url,
+            client_id: client_id.to_owned(),
+            client_secret: client_secret.to_owned(),
+            scope: config.text(OAUTH2_SCOPE).to_owned(),
+        }));
+    }
+    reject(config, &[OAUTH2_URI], &format!("has no effect without {CREDENTIAL}"))?;
+    if let Some(token) = secret(config, TOKEN)? {
+        reject(config, &[SIGV4_SERVICE], &format!("cannot be combined with {TOKEN}"))?;
+        return Ok(Login::Token(token));
+    }
+    Ok(identifier(config, SIGV4_SERVICE)?
+        .map_or(Login::Anonymous, |service| Login::SigV4 { service }))
+}
+
+fn tls_config(config: &Config, kind: &Kind) -> Result<ClientConfig, Problem> {
+    if let Some(text) = config.given(TLS_CA) {
+        let authorities = Some(Pem { setting: TLS_CA, place: PemPlace::Text(text.into()) });
+        let config = ClientTls { authorities, ..ClientTls::default() }.config();
+        return config.map_err(|why| Problem::new(TLS_CA, why.trim_start_matches(TLS_CA).trim()));
+    }
+    let roots = match kind {
+        Kind::Folder => rustls::RootCertStore::empty(),
+        Kind::Bucket | Kind::Rest { .. } => tls::system_roots(),
+    };
+    tls::client_config(Verification::Full(roots), None)
+        .map_err(|error| Problem::new(TLS_CA, format!("cannot be used: {error}")))
+}

@@ -1,0 +1,26 @@
+//! Version 2 of the Iceberg table format: metadata, manifests and manifest lists. No I/O.
+
+mod avro;
+mod datum;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
+mod manifest;
+mod manifest_list;
+mod metadata;
+mod schema;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod update;
+
+pub(crate) use manifest::{
+    Content, DELETE_FILE_PATH_ID, DELETE_POS_ID, DataFile, EncodedManifest, ManifestEntry,
+    NewManifest, Status, decode_manifest, encode_manifest,
+};
+pub(crate) use manifest_list::{
+    ManifestContent, ManifestFile, decode_manifest_list, encode_manifest_list,
+};
+pub(crate) use metadata::{PREVIOUS_VERSIONS, TableMetadata};
+pub(crate) use schema::{Field, Schema, Type};
+pub(crate) use snapshot::{MAIN_BRANCH, Properties, Snapshot, SnapshotRef, now_ms};
+pub(crate) use update::{Requirement, Update};

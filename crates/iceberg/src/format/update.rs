@@ -1,0 +1,171 @@
+//! The conditions and changes of a commit. They are sent to a REST catalog as JSON, or applied
+//! here if there is no such catalog.
+
+use std::collections::HashSet;
+
+use serde_json::{Value, json};
+
+use super::metadata::{PREVIOUS_VERSIONS, TableMetadata};
+use super::schema::Schema;
+use super::snapshot::{MAIN_BRANCH, Properties, Snapshot, now_ms};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Requirement {
+    TableUuid(String),
+    MainSnapshot(Option<i64>),
+    CurrentSchemaId(i32),
+    LastColumnId(i32),
+}
+
+impl Requirement {
+    pub(crate) fn to_json(&self) -> Value {
+        match self {
+            Self::TableUuid(uuid) => json!({"type": "assert-table-uuid", "uuid": uuid}),
+            Self::MainSnapshot(id) => {
+                json!({"type": "assert-ref-snapshot-id", "ref": MAIN_BRANCH, "snapshot-id": id})
+            }
+            Self::CurrentSchemaId(id) => {
+                json!({"type": "assert-current-schema-id", "current-schema-id": id})
+            }
+            Self::LastColumnId(id) => {
+                json!({"type": "assert-last-assigned-field-id", "last-assigned-field-id": id})
+            }
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Update {
+    /// Adds a schema and makes it current.
+    SetSchema(Schema),
+    /// Adds a snapshot and moves the main branch to it.
+    AddSnapshot(Snapshot),
+    RemoveSnapshots(Vec<i64>),
+    SetProperties(Properties),
+    RemoveProperties(Vec<String>),
+}
+
+impl Update {
+    /// Returns the REST actions that make this change to `base`.
+    pub(crate) fn to_json(&self, base: &TableMetadata) -> Vec<Value> {
+        match self {
+            Self::SetSchema(schema) => {
+                let schema_id = base.schema_id_for(schema);
+                if schema_id != base.next_schema_id() {
+                    return vec![json!({"action": "set-current-schema", "schema-id": schema_id})];
+                }
+                let schema = Schema { schema_id, ..schema.clone() };
+                let last_id = base.last_column_id.max(schema.highest_field_id());
+                vec![
+                    json!({"action": "add-schema", "schema": schema, "last-column-id": last_id}),
+                    // -1 selects the schema that this commit added.
+                    json!({"action": "set-current-schema", "schema-id": -1}),
+                ]
+            }
+            Self::AddSnapshot(snapshot) => {
+                let mut move_main = json!(base.main_branch_at(snapshot.snapshot_id));
+                move_main["action"] = json!("set-snapshot-ref");
+                move_main["ref-name"] = json!(MAIN_BRANCH);
+                vec![json!({"action": "add-snapshot", "snapshot": snapshot}), move_main]
+            }
+            // Older catalogs accept only one id in each action.
+            Self::RemoveSnapshots(ids) => ids
+                .iter()
+                .map(|id| json!({"action": "remove-snapshots", "snapshot-ids": [id]}))
+                .collect(),
+            Self::SetProperties(values) => {
+                vec![json!({"action": "set-properties", "updates": values})]
+            }
+            Self::RemoveProperties(keys) => {
+                vec![json!({"action": "remove-properties", "removals": keys})]
+            }
+        }
+    }
+}
+
+impl TableMetadata {
+    /// Returns the requirements that hold until another writer changes the rows or the schema.
+    pub(crate) fn unchanged(&self) -> Vec<Requirement> {
+        vec![
+            Requirement::TableUuid(self.table_uuid.clone()),
+            Requirement::MainSnapshot(self.current_snapshot_id),
+            Requirement::CurrentSchemaId(self.current_schema_id),
+            Requirement::LastColumnId(self.last_column_id),
+        ]
+    }
+
+    /// Returns whether a commit can be applied to this version without a conflict.
+    pub(crate) fn accepts(&self, requirements: &[Requirement], updates: &[Update]) -> bool {
+        let facts = self.unchanged();
+        let applies = |update: &Update| match update {
+            // A commit to another branch also takes a sequence number.
+            Update::AddSnapshot(snapshot) => snapshot.sequence_number > self.last_sequence_number,
+            Update::RemoveSnapshots(ids) => self
+                .refs
+                .iter()
+                .all(|(name, head)| name == MAIN_BRANCH || !ids.contains(&head.snapshot_id)),
+            _ => true,
+        };
+        requirements.iter().all(|requirement| facts.contains(requirement))
+            && updates.iter().all(applies)
+    }
+
+    /// Returns the next version of the metadata that is stored at `location`.
+    pub(crate) fn updated(mut self, location: &str, updates: &[Update]) -> Self {
+        let previous = json!({"timestamp-ms": self.last_updated_ms, "metadata-file": location});
+        self.metadata_log.push(previous);
+        self.metadata_log.drain(..self.metadata_log.len().saturating_sub(PREVIOUS_VERSIONS));
+        // Java rejects logs that are out of order, so the time must not follow a clock backwards.
+        self.last_updated_ms = now_ms().max(self.last_updated_ms.saturating_add(1));
+        for update in updates {
+            match update {
+                Update::SetSchema(schema) => self.set_schema(schema),
+                Update::AddSnapshot(snapshot) => self.add_snapshot(snapshot),
+                Update::RemoveSnapshots(ids) => {
+                    self.remove_snapshots(&ids.iter().copied().collect())
+                }
+                Update::SetProperties(values) => self.properties.extend(values.clone()),
+                Update::RemoveProperties(keys) => {
+                    self.properties.retain(|key, _| !keys.contains(key))
+                }
+            }
+        }
+        self
+    }
+
+    fn set_schema(&mut self, schema: &Schema) {
+        let schema_id = self.schema_id_for(schema);
+        if schema_id == self.next_schema_id() {
+            self.schemas.push(Schema { schema_id, ..schema.clone() });
+        }
+        self.current_schema_id = schema_id;
+        self.last_column_id = self.last_column_id.max(schema.highest_field_id());
+    }
+
+    fn add_snapshot(&mut self, snapshot: &Snapshot) {
+        let id = snapshot.snapshot_id;
+        let previous_ms = self.snapshot_log.last().and_then(|entry| entry["timestamp-ms"].as_i64());
+        let time_ms = snapshot.timestamp_ms.max(previous_ms.unwrap_or(0));
+        self.snapshot_log.push(json!({"timestamp-ms": time_ms, "snapshot-id": id}));
+        self.last_updated_ms = self.last_updated_ms.max(time_ms);
+        self.last_sequence_number = snapshot.sequence_number;
+        self.current_snapshot_id = Some(id);
+        self.refs.insert(MAIN_BRANCH.to_owned(), self.main_branch_at(id));
+        self.snapshots.push(snapshot.clone());
+    }
+
+    fn remove_snapshots(&mut self, ids: &HashSet<i64>) {
+        self.snapshots.retain(|snapshot| !ids.contains(&snapshot.snapshot_id));
+        let is_removed =
+            |entry: &Value| entry["snapshot-id"].as_i64().is_some_and(|id| ids.contains(&id));
+        // With a gap in the log, a query by time would choose the wrong snapshot.
+        if let Some(last) = self.snapshot_log.iter().rposition(is_removed) {
+            self.snapshot_log.drain(..=last);
+        }
+        for key in ["statistics", "partition-statistics"] {
+            if let Some(Value::Array(files)) = self.other.get_mut(key) {
+                files.retain(|file| !is_removed(file));
+            }
+        }
+    }
+}

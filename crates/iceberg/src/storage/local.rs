@@ -1,0 +1,146 @@
+//! Durable operations on local files.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use highwater_connector::AllowedPaths;
+
+use super::{Children, MAX_READ_BYTES, too_large};
+use crate::error::{Error, Result};
+
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The file in which the holder of the lock prepares an atomic write. A crash leaves at most one.
+const STAGING_FILE: &str = ".staged";
+
+/// An allowed file or folder, which need not exist.
+pub(super) struct LocalFile {
+    allowed: Arc<AllowedPaths>,
+    path: PathBuf,
+}
+
+impl LocalFile {
+    pub(super) fn resolve(allowed: &Arc<AllowedPaths>, path: &Path) -> Result<Self> {
+        let path = allowed.resolve(path).or_else(|denied| {
+            // `AllowedPaths` accepts only what is below its folders, but those are listed too.
+            let is_allowed_folder = allowed.resolve(&path.join(STAGING_FILE)).is_ok();
+            if is_allowed_folder { Ok(path.to_owned()) } else { Err(error(denied)) }
+        })?;
+        Ok(Self { allowed: Arc::clone(allowed), path })
+    }
+
+    fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    pub(super) fn open(&self) -> Result<File> {
+        self.allowed.open(&self.path, File::options().read(true)).map_err(error)
+    }
+
+    pub(super) fn read(&self) -> Result<Bytes> {
+        let mut file = self.open()?;
+        if file.metadata()?.len() > MAX_READ_BYTES as u64 {
+            return Err(too_large());
+        }
+        let mut content = Vec::new();
+        file.read_to_end(&mut content)?;
+        Ok(content.into())
+    }
+
+    pub(super) fn create(&self) -> io::Result<File> {
+        create_folder(self.folder())?;
+        self.allowed.open(&self.path, File::options().write(true).create_new(true))
+    }
+
+    pub(super) fn sync_folder(&self) -> io::Result<()> {
+        File::open(self.folder())?.sync_all()
+    }
+
+    fn stage(&self, content: &[u8]) -> io::Result<PathBuf> {
+        let staged =
+            Self { allowed: Arc::clone(&self.allowed), path: self.folder().join(STAGING_FILE) };
+        // A leftover may be a hard link to a published file, so it must not be overwritten.
+        let _ = staged.delete();
+        let mut file = staged.create()?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        Ok(staged.path)
+    }
+
+    pub(super) fn replace(&self, content: &[u8]) -> io::Result<()> {
+        fs::rename(self.stage(content)?, &self.path)?;
+        self.sync_folder()
+    }
+
+    /// Uses a hard link, because a rename would overwrite an existing file.
+    pub(super) fn publish(&self, content: &[u8]) -> io::Result<bool> {
+        let staged = self.stage(content)?;
+        let linked = fs::hard_link(&staged, &self.path);
+        fs::remove_file(staged)?;
+        match linked {
+            Ok(()) => self.sync_folder().map(|()| true),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => {
+                Err(io::Error::new(error.kind(), format!("cannot create a hard link: {error}")))
+            }
+        }
+    }
+
+    pub(super) fn lock(&self) -> io::Result<File> {
+        create_folder(self.folder())?;
+        let file = self.allowed.open(&self.path, File::options().append(true).create(true))?;
+        let started = Instant::now();
+        while started.elapsed() < LOCK_TIMEOUT {
+            match file.try_lock() {
+                Ok(()) => return Ok(file),
+                Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_POLL_INTERVAL),
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
+        }
+        Err(io::Error::other(format!("another writer has held the lock for {LOCK_TIMEOUT:?}")))
+    }
+
+    pub(super) fn delete(&self) -> io::Result<()> {
+        fs::remove_file(&self.path)
+    }
+
+    pub(super) fn children(&self) -> io::Result<Children> {
+        let mut children = Children::default();
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            let is_folder = entry
+                .file_type()
+                .is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
+            let names = if is_folder { &mut children.folders } else { &mut children.files };
+            names.extend(entry.file_name().into_string());
+        }
+        Ok(children)
+    }
+}
+
+/// Creates a folder and its parents durably.
+fn create_folder(folder: &Path) -> io::Result<()> {
+    let Some(parent) = folder.parent().filter(|_| !folder.is_dir()) else { return Ok(()) };
+    create_folder(parent)?;
+    match fs::create_dir(folder) {
+        Err(error) if !folder.is_dir() => Err(error),
+        _ => File::open(parent)?.sync_all(),
+    }
+}
+
+pub(super) fn error(error: io::Error) -> Error {
+    match error.kind() {
+        ErrorKind::NotFound => Error::NotFound("the file does not exist".to_owned()),
+        ErrorKind::PermissionDenied
+        | ErrorKind::ReadOnlyFilesystem
+        | ErrorKind::NotADirectory
+        | ErrorKind::InvalidFilename
+        | ErrorKind::InvalidInput
+        | ErrorKind::Unsupported => Error::Rejected(error.to_string()),
+        _ => error.into(),
+    }
+}
