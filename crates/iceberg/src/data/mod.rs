@@ -1,0 +1,14 @@
+//! Typed rows, and the Parquet files that hold them.
+
+mod bounds;
+mod column;
+mod deletes;
+mod reader;
+mod value;
+mod writer;
+
+pub(crate) use deletes::{read_deletes, write_deletes};
+pub(crate) use reader::RowReader;
+pub(crate) use value::row_bytes;
+pub use value::{Row, Value};
+pub(crate) use writer::DataWriter;
