@@ -1,0 +1,122 @@
+//! Chooses the data files to rewrite.
+
+use std::cmp::Reverse;
+
+const MIN_TIER_LENGTH: usize = 4;
+/// A merge's result is at least this many times its first input, which limits repeated copying.
+const TIER_GROWTH: u64 = 3;
+/// Smaller files count as this large, because opening them costs more than reading them.
+const SMALL_FILE_BYTES: u64 = 64 << 10;
+/// The work of one pass, in files of the target size. Changes wait while it runs.
+const FILES_PER_PASS: u64 = 4;
+/// The share of deleted rows at which a file is rewritten.
+const BUSY_DELETED_PERCENT: u64 = 20;
+const IDLE_DELETED_PERCENT: u64 = 2;
+/// The share of deleted rows at which a file is rewritten even if the pass is full.
+const URGENT_DELETED_PERCENT: u64 = 40;
+
+/// Whether a table has received changes since its last maintenance.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Activity {
+    Busy,
+    Idle,
+}
+
+/// A data file of the current snapshot.
+pub(crate) struct Candidate {
+    pub(crate) id: u32,
+    pub(crate) bytes: u64,
+    pub(crate) rows: u64,
+    pub(crate) deleted_rows: u64,
+}
+
+impl Candidate {
+    fn deleted_percent(&self) -> u64 {
+        self.deleted_rows * 100 / self.rows.max(1)
+    }
+}
+
+/// Returns the start of the longest suffix of `sizes` that is worth merging.
+pub(crate) fn tier_start(sizes: &[u64]) -> Option<usize> {
+    let mut total: u64 = sizes.iter().sum();
+    let last_start = sizes.len().checked_sub(MIN_TIER_LENGTH)?;
+    for (start, size) in sizes[..=last_start].iter().enumerate() {
+        if size * TIER_GROWTH <= total {
+            return Some(start);
+        }
+        total -= size;
+    }
+    None
+}
+
+/// Returns the ids of the files to rewrite, oldest first so that rows keep their order.
+pub(crate) fn plan_compaction(
+    mut files: Vec<Candidate>,
+    target_bytes: u64,
+    activity: Activity,
+) -> Vec<u32> {
+    // In a tiny table, the footers of further files outweigh the rows.
+    let is_tiny =
+        files.iter().map(|file| file.bytes).sum::<u64>() < SMALL_FILE_BYTES.min(target_bytes);
+    if is_tiny && (files.len() > 2 || files.iter().any(|file| file.deleted_rows > 0)) {
+        return files.iter().map(|file| file.id).collect();
+    }
+    let threshold = match activity {
+        Activity::Busy => BUSY_DELETED_PERCENT,
+        Activity::Idle => IDLE_DELETED_PERCENT,
+    };
+    files.sort_by_key(|file| Reverse(file.deleted_percent()));
+    let (sparse, mut small): (Vec<_>, Vec<_>) =
+        files.into_iter().partition(|file| file.deleted_percent() >= threshold);
+    small.retain(|file| file.bytes < target_bytes / 2);
+    small.sort_by_key(|file| Reverse(file.bytes));
+    let sizes: Vec<_> = small.iter().map(|file| file.bytes.max(SMALL_FILE_BYTES)).collect();
+    let tier = &small[tier_start(&sizes).unwrap_or(small.len())..];
+
+    let mut budget = target_bytes.saturating_mul(FILES_PER_PASS);
+    let mut chosen = Vec::new();
+    for file in tier.iter().rev().chain(&sparse) {
+        if budget > 0 || file.deleted_percent() >= URGENT_DELETED_PERCENT {
+            budget = budget.saturating_sub(file.bytes);
+            chosen.push(file.id);
+        }
+    }
+    chosen.sort_unstable();
+    chosen
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TARGET: u64 = 128 << 20;
+
+    #[test]
+    fn tiers_keep_few_parts_and_copy_each_row_rarely() {
+        let mut sizes = Vec::new();
+        let mut copied = 0;
+        for _ in 0..10_000 {
+            sizes.push(1);
+            if let Some(start) = tier_start(&sizes) {
+                let merged: u64 = sizes.drain(start..).sum();
+                copied += merged;
+                sizes.push(merged);
+            }
+            assert!(sizes.len() <= 20);
+        }
+        assert!(copied <= 80_000, "{copied}");
+    }
+
+    #[test]
+    fn a_pass_is_limited_unless_the_files_are_urgent() {
+        let rewritten = |deleted_rows, activity| {
+            let files = (0..10).map(|id| Candidate { id, bytes: TARGET, rows: 100, deleted_rows });
+            plan_compaction(files.collect(), TARGET, activity).len()
+        };
+        assert_eq!(rewritten(1, Activity::Idle), 0);
+        assert_eq!(rewritten(19, Activity::Idle), 4);
+        assert_eq!(rewritten(19, Activity::Busy), 0);
+        assert_eq!(rewritten(20, Activity::Busy), 4);
+        assert_eq!(rewritten(40, Activity::Busy), 10);
+    }
+}

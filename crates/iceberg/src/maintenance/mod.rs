@@ -1,0 +1,9 @@
+//! Decides which files to rewrite, which snapshots to expire, and which files to delete.
+
+mod compaction;
+mod expiry;
+mod orphans;
+
+pub(crate) use compaction::{Activity, Candidate, plan_compaction, tier_start};
+pub(crate) use expiry::{ancestry, plan_expiry};
+pub(crate) use orphans::{FileNames, References};

@@ -1,0 +1,245 @@
+//! Writes the delete files, the manifests and the manifest list of a new snapshot.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use super::contents::Contents;
+use super::files::{Files, Manifest};
+use crate::data::write_deletes;
+use crate::error::Result;
+use crate::format::{
+    Content, DataFile, ManifestContent, ManifestEntry, NewManifest, Properties, Snapshot, Status,
+    TableMetadata, encode_manifest, encode_manifest_list, now_ms,
+};
+
+/// Every commit merges the manifests that have fewer than half as many entries.
+const MANIFEST_ENTRIES: usize = if cfg!(test) { 6 } else { 256 };
+
+/// The reason for a commit.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose {
+    Changes,
+    /// The files change, but the rows do not.
+    Compaction,
+}
+
+/// A snapshot whose files are durable, and that only needs to be committed.
+pub(super) struct Staged {
+    pub(super) snapshot: Snapshot,
+    /// The paths of the data and delete files that leave the table.
+    removed: HashSet<String>,
+    /// The paths of the manifests that `written` replaces.
+    merged: HashSet<String>,
+    written: Vec<Manifest>,
+    delete_targets: HashMap<String, Vec<u32>>,
+}
+
+impl Staged {
+    pub(super) fn write(
+        contents: &Contents,
+        metadata: &TableMetadata,
+        purpose: Purpose,
+    ) -> Result<Self> {
+        let snapshot = Snapshot {
+            snapshot_id: Snapshot::new_id(),
+            parent_snapshot_id: metadata.current_snapshot().map(|parent| parent.snapshot_id),
+            sequence_number: metadata.last_sequence_number + 1,
+            // Readers reject a history that runs backwards, as it would after a clock correction.
+            timestamp_ms: now_ms().max(metadata.last_updated_ms),
+            manifest_list: contents.names.metadata("list.avro"),
+            summary: Properties::new(),
+            schema_id: Some(contents.schema.schema_id),
+            other: Default::default(),
+        };
+        let mut staged = Self {
+            snapshot,
+            removed: HashSet::new(),
+            merged: HashSet::new(),
+            written: Vec::new(),
+            delete_targets: HashMap::new(),
+        };
+        let mut added = Vec::new();
+        for file in contents.files.data.values() {
+            if file.is_empty() {
+                staged.removed.insert(file.path.clone());
+            } else {
+                added.extend(file.added.clone());
+            }
+        }
+        let deletes = staged.replace_deletes(contents)?;
+        staged.write_manifests(contents, metadata, ManifestContent::Data, added)?;
+        staged.write_manifests(contents, metadata, ManifestContent::Deletes, deletes)?;
+
+        let kept = contents
+            .files
+            .manifests
+            .iter()
+            .filter(|old| !staged.merged.contains(&old.file.manifest_path));
+        let manifests = staged.written.iter().chain(kept);
+        let entries = manifests.clone().flat_map(|manifest| &manifest.entries);
+        staged.snapshot.summary = summarize(entries, staged.snapshot.snapshot_id, purpose);
+        let list: Vec<_> = manifests.map(|manifest| manifest.file.clone()).collect();
+        contents.storage.write(
+            &staged.snapshot.manifest_list,
+            encode_manifest_list(&staged.snapshot, &list)?,
+        )?;
+        Ok(staged)
+    }
+
+    /// Gives each changed data file one new delete file, and splits those that data files share.
+    fn replace_deletes(&mut self, contents: &Contents) -> Result<Vec<DataFile>> {
+        let Files { data, delete_targets, .. } = &contents.files;
+        let mut changed: BTreeSet<_> =
+            data.iter().filter(|(_, file)| !file.pending.is_empty()).map(|(id, _)| id).collect();
+        changed.extend(delete_targets.values().filter(|targets| targets.len() > 1).flatten());
+        let remaining = |id: &u32| data.get(id).filter(|file| !file.is_empty());
+        for (path, targets) in delete_targets {
+            if targets.iter().all(|id| changed.contains(id) || remaining(id).is_none()) {
+                self.removed.insert(path.clone());
+            }
+        }
+        let mut written = Vec::new();
+        for id in changed {
+            if let Some(file) = remaining(id).filter(|file| !file.deleted.is_empty()) {
+                let path = contents.names.data("deletes.parquet");
+                self.delete_targets.insert(path.clone(), vec![*id]);
+                written.push(write_deletes(&contents.storage, path, &file.path, &file.deleted)?);
+            }
+        }
+        Ok(written)
+    }
+
+    fn write_manifests(
+        &mut self,
+        contents: &Contents,
+        metadata: &TableMetadata,
+        content: ManifestContent,
+        added: Vec<DataFile>,
+    ) -> Result<()> {
+        let Snapshot { snapshot_id, sequence_number, .. } = self.snapshot;
+        let is_removed = |entry: &ManifestEntry| self.removed.contains(&entry.data_file.file_path);
+        let mut entries = Vec::new();
+        for old in contents.files.manifests.iter().filter(|old| old.file.content == content) {
+            if old.entries.len() >= MANIFEST_ENTRIES / 2 && !old.entries.iter().any(is_removed) {
+                continue;
+            }
+            self.merged.insert(old.file.manifest_path.clone());
+            entries.extend(old.entries.iter().cloned().map(|entry| {
+                if is_removed(&entry) {
+                    ManifestEntry { status: Status::Deleted, snapshot_id, ..entry }
+                } else {
+                    ManifestEntry { status: Status::Existing, ..entry }
+                }
+            }));
+        }
+        entries.extend(added.into_iter().map(|data_file| ManifestEntry {
+            status: Status::Added,
+            snapshot_id,
+            sequence_number,
+            file_sequence_number: sequence_number,
+            data_file,
+        }));
+        for entries in entries.chunks(MANIFEST_ENTRIES) {
+            let path = contents.names.metadata("avro");
+            let header = NewManifest {
+                path: &path,
+                schema: &contents.schema,
+                partition_spec_id: metadata.default_spec_id,
+                content,
+                snapshot_id,
+                sequence_number,
+            };
+            let encoded = encode_manifest(&header, entries)?;
+            contents.storage.write(&path, encoded.bytes)?;
+            self.written.push(Manifest { file: encoded.file, entries: entries.to_vec() });
+        }
+        Ok(())
+    }
+
+    /// Records in `files` that the snapshot was committed.
+    pub(super) fn adopt(self, files: &mut Files) {
+        files.data.retain(|_, file| !file.is_empty());
+        for file in files.data.values_mut() {
+            file.added = None;
+            file.pending.clear();
+        }
+        files.delete_targets.retain(|path, _| !self.removed.contains(path));
+        files.delete_targets.extend(self.delete_targets);
+        files.manifests.retain(|old| !self.merged.contains(&old.file.manifest_path));
+        for mut manifest in self.written {
+            manifest.entries.retain(|entry| entry.status != Status::Deleted);
+            files.manifests.push(manifest);
+        }
+    }
+}
+
+#[derive(Default)]
+struct Totals {
+    data_files: i64,
+    records: i64,
+    delete_files: i64,
+    position_deletes: i64,
+    bytes: i64,
+}
+
+impl Totals {
+    fn add(&mut self, file: &DataFile) {
+        self.bytes += file.file_size_in_bytes;
+        if file.content == Content::Data {
+            self.data_files += 1;
+            self.records += file.record_count;
+        } else {
+            self.delete_files += 1;
+            self.position_deletes += file.record_count;
+        }
+    }
+}
+
+/// Counts the entries instead of trusting the parent's totals, from which readers answer `count(*)`.
+fn summarize<'a>(
+    entries: impl Iterator<Item = &'a ManifestEntry>,
+    snapshot_id: i64,
+    purpose: Purpose,
+) -> Properties {
+    let [mut total, mut added, mut removed] = <[Totals; 3]>::default();
+    for entry in entries {
+        if entry.status == Status::Deleted {
+            removed.add(&entry.data_file);
+            continue;
+        }
+        total.add(&entry.data_file);
+        if entry.snapshot_id == snapshot_id {
+            added.add(&entry.data_file);
+        }
+    }
+    let operation = if purpose == Purpose::Compaction {
+        "replace"
+    } else if removed.data_files + removed.delete_files + added.delete_files == 0 {
+        "append"
+    } else if added.data_files == 0 {
+        "delete"
+    } else {
+        "overwrite"
+    };
+    let counts = [
+        ("added-data-files", added.data_files),
+        ("added-records", added.records),
+        ("added-delete-files", added.delete_files),
+        ("added-position-deletes", added.position_deletes),
+        ("added-files-size", added.bytes),
+        ("deleted-data-files", removed.data_files),
+        ("deleted-records", removed.records),
+        ("removed-delete-files", removed.delete_files),
+        ("removed-position-deletes", removed.position_deletes),
+        ("removed-files-size", removed.bytes),
+        ("total-data-files", total.data_files),
+        ("total-records", total.records),
+        ("total-delete-files", total.delete_files),
+        ("total-position-deletes", total.position_deletes),
+        ("total-equality-deletes", 0),
+        ("total-files-size", total.bytes),
+    ];
+    let mut summary =
+        Properties::from(counts.map(|(name, count)| (name.into(), count.to_string())));
+    summary.insert("operation".into(), operation.into());
+    summary
+}

@@ -1,0 +1,21 @@
+//! The writer of one table, and a scan of its rows. All calls block.
+
+mod batch;
+mod commit;
+mod contents;
+mod files;
+mod maintain;
+mod manifests;
+mod options;
+mod rebase;
+mod scan;
+mod state;
+mod sweep;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub(crate) use options::{Counts, TableOptions};
+pub(crate) use scan::{Scan, scan};
+pub(crate) use sweep::SnapshotEnd;
+pub(crate) use writer::TableWriter;

@@ -1,0 +1,43 @@
+//! The settings and counters of a table's writer.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The settings of a writer.
+#[derive(Clone, Debug)]
+pub(crate) struct TableOptions {
+    /// An existing folder for unnamed temporary files.
+    pub(crate) scratch: PathBuf,
+    /// Rewrites each data file that loses a row, instead of writing position deletes.
+    pub(crate) rewrite_files: bool,
+    pub(crate) target_file_bytes: u64,
+    /// The size at which buffered changes are applied to files.
+    pub(crate) buffer_bytes: usize,
+    pub(crate) max_snapshots: usize,
+    pub(crate) max_snapshot_age: Duration,
+}
+
+impl TableOptions {
+    pub(crate) fn new(scratch: PathBuf) -> Self {
+        Self {
+            scratch,
+            rewrite_files: false,
+            target_file_bytes: 128 << 20,
+            buffer_bytes: 16 << 20,
+            max_snapshots: 100,
+            max_snapshot_age: Duration::from_secs(3600),
+        }
+    }
+}
+
+/// Events that the connector's status reports.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Counts {
+    /// Rows written with NULL for an unchanged value, because there was no old row.
+    pub(crate) rows_incomplete: u64,
+    /// Changes to a table without a key that matched no row, or rows that differ.
+    pub(crate) rows_not_found: u64,
+    pub(crate) rows_deleted_by_snapshots: u64,
+    pub(crate) files_compacted: u64,
+    pub(crate) files_removed: u64,
+}

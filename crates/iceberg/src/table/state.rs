@@ -1,0 +1,90 @@
+//! The writer's own table property, which every commit replaces.
+
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{LoadedTable, TableName};
+use crate::error::{Error, Result};
+use crate::format::TableMetadata;
+use crate::index::StoredRun;
+use crate::maintenance::ancestry;
+
+pub(super) const PROPERTY: &str = "highwater.writer";
+pub(super) const VERSION: u32 = 1;
+
+/// The state that commits with the rows. Unlike a snapshot's summary, it survives expiry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct State {
+    pub(super) version: u32,
+    /// Raised by each writer's first commit.
+    pub(super) epoch: u64,
+    /// The id of the commit's snapshot, by which a writer recognises its commit.
+    pub(super) snapshot: String,
+    pub(super) sequence: i64,
+    /// Field ids. Identifier fields cannot express a key with an optional or floating-point column.
+    pub(super) key: Vec<i32>,
+    /// Present while a source snapshot runs.
+    pub(super) confirmed_keys: Option<Vec<StoredRun>>,
+    pub(super) keys_lost: bool,
+}
+
+impl State {
+    pub(super) fn read(table: &LoadedTable) -> Result<Self> {
+        let Some(text) = table.metadata.properties.get(PROPERTY) else {
+            return Ok(Self {
+                key: table.metadata.schema().identifier_field_ids.clone(),
+                ..Self::default()
+            });
+        };
+        serde_json::from_str::<Self>(text).ok().filter(|state| state.version == VERSION).ok_or_else(
+            || {
+                Error::Invalid(format!(
+                    "property {PROPERTY} of table {} is damaged, or a newer release wrote it",
+                    table.name
+                ))
+            },
+        )
+    }
+
+    pub(super) fn encode(&self) -> Result<String> {
+        serde_json::to_string(self).map_err(|error| Error::Invalid(error.to_string()))
+    }
+
+    /// Fails after a rollback, which restores older rows but leaves the newer checkpoint.
+    pub(super) fn check_history(&self, table: &LoadedTable) -> Result<()> {
+        if descends_from(&table.metadata, self.sequence) {
+            return Ok(());
+        }
+        let Self { snapshot, .. } = self;
+        Err(ConnectorError::stop(
+            "ICEBERG_ROLLED_BACK",
+            ErrorKind::Sink,
+            format!(
+                "table {} was rolled back to before snapshot {snapshot}, so it lacks \
+                 changes that its checkpoint covers",
+                table.name
+            ),
+            format!(
+                "make snapshot {snapshot} current again, then run: \
+                 highwater connector restart {CONNECTOR_NAME}"
+            ),
+        )
+        .keeping("the table as it was rolled back, and all records in the log")
+        .into())
+    }
+}
+
+/// Returns false if the retained history of the current snapshot bypasses a sequence number.
+pub(super) fn descends_from(metadata: &TableMetadata, sequence: i64) -> bool {
+    sequence == 0
+        || metadata.current_snapshot().is_some_and(|current| {
+            ancestry(metadata, current.snapshot_id)
+                .find(|ancestor| ancestor.sequence_number <= sequence)
+                .is_none_or(|ancestor| ancestor.sequence_number == sequence)
+        })
+}
+
+pub(super) fn fenced(table: &TableName) -> Error {
+    let what = format!("another task has committed to table {table}");
+    ConnectorError::again("ICEBERG_FENCED", ErrorKind::Sink, what).into()
+}

@@ -1,0 +1,140 @@
+//! Lost answers, other writers, and the stored state.
+
+use base64::prelude::*;
+
+use super::lake::{Fault, Lake, code, commit, row, schema};
+use crate::catalog::Catalog;
+use crate::data::Value;
+use crate::format::{Properties, Type};
+use crate::table::SnapshotEnd;
+use crate::table::state::{PROPERTY, State};
+
+#[test]
+fn a_commit_succeeds_once_despite_lost_answers_and_conflicts() {
+    let lake = Lake::with_key(&[]);
+    let mut writer = lake.write([row(0, "a"), row(9, "b")]);
+    let faults =
+        [Fault::AnswerLost, Fault::RequestLost, Fault::Delayed, Fault::AnswerLostThenCompacted];
+    for (id, fault) in (0..).zip(faults) {
+        lake.faults.lock().extend([Fault::CompactedBefore, Fault::CompactedBefore, fault]);
+        writer.update(Some(row(id, "a")), row(id + 1, "a")).unwrap();
+        commit(&mut writer);
+        assert_eq!(lake.rows(), [row(id + 1, "a"), row(9, "b")]);
+    }
+}
+
+#[test]
+fn a_row_deleted_before_a_key_was_added_is_found_after_an_outside_compaction() {
+    for [deleted, kept] in [["a", "b"], ["b", "a"]] {
+        let lake = Lake::with_key(&[]);
+        let mut writer = lake.write([row(1, "a"), row(1, "b")]);
+        writer.delete(row(1, deleted)).unwrap();
+        writer.alter(writer.schema().clone(), vec![1], &[].into()).unwrap();
+        lake.compact_outside();
+        commit(&mut writer);
+        assert_eq!(lake.rows(), [row(1, kept)]);
+    }
+}
+
+#[test]
+fn a_replaced_writer_neither_commits_nor_deletes_newer_files() {
+    let lake = Lake::with_key(&[1]);
+    let mut old = lake.write([row(1, "old")]);
+    lake.write([row(2, "new")]);
+    old.maintain().unwrap();
+    old.insert(row(3, "old")).unwrap();
+    assert_eq!(code(old.commit(Properties::new())), "ICEBERG_FENCED");
+    assert_eq!(lake.rows(), [row(1, "old"), row(2, "new")]);
+}
+
+#[test]
+fn a_rollback_stops_the_writer_until_it_is_undone() {
+    let lake = Lake::with_key(&[1]);
+    let current = || lake.table().metadata.current_snapshot().unwrap().snapshot_id;
+    let set_current = |id: i64| {
+        lake.edit_metadata(|metadata| {
+            metadata["current-snapshot-id"] = id.into();
+            metadata["refs"]["main"]["snapshot-id"] = id.into();
+        });
+    };
+    lake.write([row(1, "a")]);
+    let first = current();
+    let mut writer = lake.write([row(2, "b")]);
+    let second = current();
+    set_current(first);
+    assert_eq!(code(writer.commit(Properties::new())), "ICEBERG_ROLLED_BACK");
+    lake.compact_outside();
+    assert_eq!(code(lake.open(lake.options())), "ICEBERG_ROLLED_BACK");
+    set_current(second);
+    lake.write([row(3, "c")]);
+    assert_eq!(lake.rows().len(), 3);
+}
+
+#[test]
+fn a_missing_file_is_retried_only_if_the_table_has_moved() {
+    for (compacts, expected) in [(true, "ICEBERG_UNAVAILABLE"), (false, "ICEBERG_TABLE_INVALID")] {
+        let lake = Lake::with_key(&[1]);
+        let mut writer = lake.write([row(1, "a")]);
+        let path = lake.paths("data").remove(0);
+        if compacts {
+            lake.compact_outside();
+        }
+        lake.storage().delete(&path).unwrap();
+        writer.update(None, vec![Value::Integer(1), Value::Unchanged]).unwrap();
+        assert_eq!(code(writer.flush()), expected);
+    }
+}
+
+#[test]
+fn a_snapshot_whose_keys_are_damaged_deletes_nothing() {
+    let lake = Lake::with_key(&[1]);
+    let mut writer = lake.write([row(1, "a"), row(2, "b")]);
+    writer.begin_snapshot().unwrap();
+    writer.insert(row(1, "a")).unwrap();
+    commit(&mut writer);
+    lake.overwrite(&writer.state.confirmed_keys.unwrap()[0].path, vec![0; 24]);
+    lake.write([]);
+    let mut writer = lake.write([]);
+    assert_eq!(writer.end_snapshot().unwrap(), SnapshotEnd::KeysLost);
+    commit(&mut writer);
+    assert_eq!(lake.rows().len(), 2);
+}
+
+/// Pins the hash of every kind of value, the file of keys, its checksum and the property.
+#[test]
+fn the_stored_state_has_the_format_of_version_1() {
+    let kinds = [
+        Type::Long,
+        Type::String,
+        Type::Boolean,
+        Type::Double,
+        Type::Decimal { precision: 9, scale: 2 },
+        Type::Date,
+    ];
+    let values = vec![
+        Value::Integer(-1),
+        "é".into(),
+        Value::Boolean(true),
+        Value::Float(0.5),
+        Value::Decimal(-2),
+        Value::Null,
+    ];
+    let lake = Lake::new(&schema(&kinds, &[]));
+    let mut writer = lake.write([values.clone()]);
+    writer.begin_snapshot().unwrap();
+    writer.insert(values).unwrap();
+    commit(&mut writer);
+
+    let mut table = lake.table();
+    let state = State::read(&table).unwrap();
+    let path = &state.confirmed_keys.unwrap()[0].path;
+    let text = table.metadata.properties.get_mut(PROPERTY).unwrap();
+    let keys = BASE64_STANDARD.encode(lake.storage().read(path).unwrap());
+    let expected = concat!(
+        r#"{"version":1,"epoch":1,"snapshot":"ID","sequence":2,"key":[],"confirmed_keys":"#,
+        r#"[GOLD],"keys_lost":false}"#
+    );
+    assert_eq!(text.replace(path, &keys).replace(&state.snapshot, "ID"), expected);
+    *text = text.replace(r#""version":1"#, r#""version":2"#);
+    assert_eq!(code(State::read(&table)), "ICEBERG_TABLE_INVALID");
+}

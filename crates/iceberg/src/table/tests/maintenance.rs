@@ -1,0 +1,82 @@
+//! The bounds that maintenance keeps, and the files that it must not touch.
+
+use std::time::Duration;
+
+use serde_json::json;
+use twox_hash::XxHash3_128;
+
+use super::lake::{Lake, commit, row};
+use crate::catalog::Catalog;
+use crate::maintenance::plan_expiry;
+use crate::table::TableOptions;
+
+/// Runs 1,000 rounds at the scale of `make test-full`.
+#[test]
+fn repeated_updates_keep_the_files_and_their_size_bounded() {
+    let version = |id: i64, round: i64| {
+        row(id, &XxHash3_128::oneshot(&(id << 32 | round).to_le_bytes()).to_string())
+    };
+    let lake = Lake::with_key(&[1]);
+    let mut expected: Vec<_> = (0..5000).map(|id| version(id, 0)).collect();
+    lake.write(expected.clone());
+    let fresh_bytes = lake.summary("total-files-size");
+    let mut writer = lake.open(TableOptions { max_snapshots: 10, ..lake.options() }).unwrap();
+    for round in 1..=highwater_testkit::config(200).cases.into() {
+        for id in (0..10).chain((0..30).map(|step| (round * 30 + step) * 7919 % 5000)) {
+            expected[id as usize] = version(id, round);
+            writer.update(None, version(id, round)).unwrap();
+        }
+        commit(&mut writer);
+        writer.maintain().unwrap();
+        assert!(lake.summary("total-files-size") <= 2 * fresh_bytes);
+        assert!(lake.summary("total-data-files") <= 6);
+        assert!(writer.metadata().snapshots.len() <= 10);
+    }
+    assert_eq!(lake.rows(), super::lake::sorted(expected));
+    assert!(lake.paths("data").len() <= 60);
+    assert!(lake.paths("metadata").iter().filter(|path| path.ends_with(".avro")).count() <= 50);
+}
+
+#[test]
+fn only_own_unreferenced_files_are_deleted() {
+    let lake = Lake::with_key(&[1]);
+    let mut crashed = lake.write([row(1, "tagged")]);
+    lake.edit_metadata(|metadata| {
+        metadata["refs"]["audit"] =
+            json!({"type": "tag", "snapshot-id": metadata["current-snapshot-id"]});
+    });
+    lake.compact_outside();
+    let other_table = crashed.metadata().path("data/hw-0000000000000000-1-0.parquet");
+    lake.storage().write(&other_table, vec![0]).unwrap();
+    let mut kept = lake.paths("data");
+    crashed.insert(row(2, "orphan")).unwrap();
+    crashed.flush().unwrap();
+
+    for is_enabled in [false, true] {
+        lake.edit_metadata(|metadata| {
+            metadata["properties"]["gc.enabled"] = is_enabled.to_string().into()
+        });
+        assert_eq!(lake.paths("data").len(), kept.len() + 1);
+        let mut writer = lake.open(TableOptions { max_snapshots: 1, ..lake.options() }).unwrap();
+        writer.truncate().unwrap();
+        commit(&mut writer);
+        writer.maintain().unwrap();
+    }
+    let mut remaining = lake.paths("data");
+    remaining.sort();
+    kept.sort();
+    assert_eq!(remaining, kept);
+    assert_eq!(lake.table().metadata.snapshots.len(), 2);
+}
+
+#[test]
+fn a_snapshot_ages_from_the_commit_that_replaced_it() {
+    let lake = Lake::with_key(&[1]);
+    commit(&mut lake.write([]));
+    let mut metadata = lake.table().metadata;
+    metadata.snapshots[0].timestamp_ms = 0;
+    metadata.snapshots[1].timestamp_ms = 10_000;
+    let expired = |now_ms| plan_expiry(&metadata, 100, Duration::from_secs(1), now_ms);
+    assert!(expired(10_999).is_empty());
+    assert_eq!(expired(11_100), [metadata.snapshots[0].snapshot_id]);
+}

@@ -1,0 +1,8 @@
+//! Tests of the writer on tables in a temporary folder.
+
+mod commits;
+mod lake;
+mod maintenance;
+mod model;
+mod readers;
+mod rows;

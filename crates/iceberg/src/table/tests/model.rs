@@ -1,0 +1,252 @@
+//! Compares a table with a list of rows, under random changes, restarts and failures.
+
+use std::collections::BTreeMap;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::lake::{Fault, Lake, schema, sorted};
+use crate::catalog::Catalog;
+use crate::data::{Row, Value};
+use crate::error::Result;
+use crate::format::{Field, MAIN_BRANCH, Type};
+use crate::table::{SnapshotEnd, TableOptions, TableWriter, scan};
+
+#[derive(Clone, Debug)]
+enum Step {
+    Insert {
+        id: i64,
+        value: i64,
+    },
+    /// `value` is None for an unchanged value, and `id` for an unchanged key.
+    Update {
+        pick: usize,
+        id: Option<i64>,
+        value: Option<i64>,
+    },
+    Delete {
+        pick: usize,
+    },
+    Truncate,
+    BeginSnapshot,
+    EndSnapshot,
+    AddColumn {
+        default: Option<i64>,
+    },
+    DropColumn,
+    ToggleKey,
+    Flush,
+    CompactOutside,
+}
+
+#[derive(Clone, Debug)]
+struct Round {
+    steps: Vec<Step>,
+    faults: Vec<Fault>,
+    restart: bool,
+    maintain: bool,
+}
+
+fn round() -> impl Strategy<Value = Round> {
+    let optional = |limit: i64| proptest::option::of(0..limit);
+    let step = prop_oneof![
+        30 => (0..12_i64, 0..2_i64).prop_map(|(id, value)| Step::Insert { id, value }),
+        16 => (0..99_usize, optional(12), optional(3)).prop_map(|(pick, id, value)| Step::Update { pick, id, value }),
+        6 => (0..99_usize).prop_map(|pick| Step::Delete { pick }),
+        8 => select(vec![Step::BeginSnapshot, Step::EndSnapshot, Step::Flush, Step::CompactOutside]),
+        1 => optional(2).prop_map(|default| Step::AddColumn { default }),
+        2 => select(vec![Step::Truncate, Step::DropColumn, Step::ToggleKey]),
+    ];
+    let fault = select(vec![
+        Fault::None,
+        Fault::RequestLost,
+        Fault::AnswerLost,
+        Fault::Delayed,
+        Fault::CompactedBefore,
+        Fault::AnswerLostThenCompacted,
+        Fault::CrashBefore,
+        Fault::CrashAfter,
+    ]);
+    (vec(step, 0..20), vec(fault, 0..4), proptest::bool::weighted(0.2), any::<bool>())
+        .prop_map(|(steps, faults, restart, maintain)| Round { steps, faults, restart, maintain })
+}
+
+#[derive(Clone, Default)]
+struct Model {
+    has_key: bool,
+    rows: Vec<Row>,
+    /// The rows from before a running snapshot that are still visible.
+    stale: Vec<Row>,
+    added_columns: i32,
+}
+
+impl Model {
+    fn insert(&mut self, row: Row) {
+        if self.has_key {
+            self.rows.retain(|old| old[0] != row[0]);
+            self.stale.retain(|old| old[0] != row[0]);
+        } else if let Some(index) = self.stale.iter().position(|old| *old == row) {
+            self.stale.remove(index);
+        }
+        self.rows.push(row);
+    }
+
+    /// Applies a step to the model and the writer.
+    fn apply(&mut self, step: &Step, writer: &mut TableWriter, lake: &Lake) -> Result<()> {
+        match *step {
+            Step::Insert { id, value } => {
+                let mut row = vec![Value::Integer(value); writer.schema().fields.len()];
+                row[0] = Value::Integer(id);
+                self.insert(row.clone());
+                writer.insert(row)?;
+            }
+            Step::Update { .. } | Step::Delete { .. } if self.rows.is_empty() => {}
+            Step::Update { pick, id, value } => {
+                let old = self.rows.remove(pick % self.rows.len());
+                let mut sent = vec![Value::Unchanged; old.len()];
+                let mut new = old.clone();
+                new[0] = id.map_or(old[0].clone(), Value::Integer);
+                sent[0] = new[0].clone();
+                if let Some(value) = value {
+                    new[1] = Value::Integer(value);
+                    sent[1] = Value::Integer(value);
+                }
+                self.insert(new);
+                writer.update((id.is_some() || !self.has_key).then_some(old), sent)?;
+            }
+            Step::Delete { pick } => writer.delete(self.rows.remove(pick % self.rows.len()))?,
+            Step::Truncate => {
+                self.rows.clear();
+                self.stale.clear();
+                writer.truncate()?;
+            }
+            Step::BeginSnapshot => {
+                self.stale.append(&mut self.rows);
+                writer.begin_snapshot()?;
+            }
+            Step::EndSnapshot => {
+                self.stale.clear();
+                assert_eq!(writer.end_snapshot()?, SnapshotEnd::Complete);
+            }
+            Step::Flush => writer.flush()?,
+            Step::CompactOutside => lake.compact_outside(),
+            // The model does not predict how long stale rows stay visible in this case.
+            _ if self.rows.is_empty() && !self.stale.is_empty() => {}
+            Step::AddColumn { .. } | Step::DropColumn | Step::ToggleKey => {
+                self.alter(step, writer)?
+            }
+        }
+        Ok(())
+    }
+
+    fn alter(&mut self, step: &Step, writer: &mut TableWriter) -> Result<()> {
+        let mut schema = writer.schema().clone();
+        let mut defaults = BTreeMap::new();
+        let had_key = self.has_key;
+        let rows = self.rows.iter_mut().chain(&mut self.stale);
+        match *step {
+            Step::AddColumn { default } => {
+                let id = 3 + self.added_columns;
+                self.added_columns += 1;
+                schema.fields.push(Field::new(id, format!("c{id}"), Type::Int, false));
+                defaults.insert(id, default.map_or(Value::Null, Value::Integer));
+                rows.for_each(|row| row.push(defaults[&id].clone()));
+            }
+            Step::DropColumn if schema.fields.len() > 2 => {
+                schema.fields.remove(1);
+                rows.for_each(|row| drop(row.remove(1)));
+            }
+            Step::ToggleKey => {
+                self.has_key = !had_key;
+                for row in std::mem::take(&mut self.rows) {
+                    if self.rows.iter().any(|other| other[0] == row[0]) {
+                        writer.delete(row)?;
+                    } else {
+                        self.rows.push(row);
+                    }
+                }
+            }
+            _ => return Ok(()),
+        }
+        if !(had_key && self.has_key) {
+            self.stale.clear();
+        }
+        schema.fields[0].kind = Type::Long;
+        writer.alter(schema, if self.has_key { vec![1] } else { Vec::new() }, &defaults)
+    }
+
+    fn visible(&self) -> Vec<Row> {
+        sorted([&self.rows[..], &self.stale[..]].concat())
+    }
+}
+
+fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usize) {
+    let lake = Lake::new(&schema(&[Type::Int, Type::Int], &[]));
+    let options = TableOptions {
+        rewrite_files,
+        buffer_bytes,
+        max_snapshots: 3,
+        target_file_bytes: 1500,
+        ..lake.options()
+    };
+    let mut model = Model::default();
+    let mut writer = lake.open(options.clone()).unwrap();
+    for (number, round) in rounds.iter().enumerate() {
+        let checkpoint = number.to_string();
+        *lake.faults.lock() = round.faults.iter().copied().collect();
+        loop {
+            let mut next = model.clone();
+            let first = (has_key && number == 0).then_some(&Step::ToggleKey);
+            for step in first.into_iter().chain(&round.steps) {
+                next.apply(step, &mut writer, &lake).unwrap();
+            }
+            let committed = writer.commit([("round".into(), checkpoint.clone())].into());
+            let result = committed
+                .clone()
+                .and_then(|()| if round.maintain { writer.maintain() } else { Ok(()) });
+            if let Err(error) = &result {
+                assert_eq!(error.to_string(), "injected");
+                lake.deliver_delayed();
+            }
+            if result.is_err() || round.restart {
+                writer = lake.open(options.clone()).unwrap();
+            }
+            if lake.table().metadata.properties.get("round") == Some(&checkpoint) {
+                model = next;
+                break;
+            }
+            assert!(committed.is_err());
+            assert_eq!(lake.rows(), model.visible(), "before round {number}");
+        }
+        assert_eq!(lake.rows(), model.visible(), "after round {number}");
+    }
+
+    let mut metadata = lake.table().metadata;
+    for snapshot in metadata.snapshots.clone() {
+        metadata.refs.get_mut(MAIN_BRANCH).unwrap().snapshot_id = snapshot.snapshot_id;
+        assert_eq!(metadata.current_snapshot(), Some(&snapshot));
+        let rows = scan(lake.storage(), &metadata).unwrap().collect::<Result<Vec<_>>>().unwrap();
+        let total = |name| snapshot.summary.get(name).map(|text| text.parse::<usize>().unwrap());
+        if let (Some(records), Some(deletes)) =
+            (total("total-records"), total("total-position-deletes"))
+        {
+            assert_eq!(records - deletes, rows.len());
+            assert!(deletes == 0 || !rewrite_files);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(highwater_testkit::config(40))]
+
+    #[test]
+    fn the_table_equals_the_model_at_its_checkpoint(
+        rounds in vec(round(), 1..12),
+        has_key: bool,
+        rewrite_files in proptest::bool::weighted(0.25),
+        buffer_bytes in select(vec![1, 1000, 1 << 20]),
+    ) {
+        check(&rounds, has_key, rewrite_files, buffer_bytes);
+    }
+}
