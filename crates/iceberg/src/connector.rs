@@ -1,0 +1,76 @@
+//! The Iceberg sink's implementation of `SinkConnector`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Config, ConfigDef, ConnectorError, ErrorKind, Problem, SinkConnector, SinkTask, TopicPartition,
+};
+
+use crate::catalog::Allowed;
+use crate::settings::{self, Settings};
+use crate::sink::{IcebergTask, move_offset};
+
+/// The Iceberg sink plugin.
+pub struct IcebergSink {
+    allowed: Allowed,
+    cache: PathBuf,
+    definition: ConfigDef,
+}
+
+impl IcebergSink {
+    /// Creates a sink that uses only the folders and URLs that the server's operator allows.
+    pub fn new(allowed: Allowed) -> Self {
+        Self { allowed, cache: std::env::temp_dir(), definition: settings::definition() }
+    }
+
+    /// Keeps key indexes and unfinished files in `folder` instead of the system's temporary folder.
+    #[must_use]
+    pub fn with_cache(self, folder: PathBuf) -> Self {
+        Self { cache: folder, ..self }
+    }
+
+    pub(crate) fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
+        Settings::read(config, &self.allowed, &self.cache).map_err(|Problem { key, message }| {
+            let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
+            ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
+        })
+    }
+}
+
+#[async_trait]
+impl SinkConnector for IcebergSink {
+    fn classes(&self) -> &'static [&'static str] {
+        &[
+            "io.highwater.iceberg.IcebergSinkConnector",
+            "IcebergSinkConnector",
+            "IcebergSink",
+            "iceberg-sink",
+        ]
+    }
+
+    fn version(&self) -> &'static str {
+        env!("CARGO_PKG_VERSION")
+    }
+
+    fn config(&self) -> &ConfigDef {
+        &self.definition
+    }
+
+    fn problems(&self, config: &Config) -> Vec<Problem> {
+        Settings::read(config, &self.allowed, &self.cache).err().into_iter().collect()
+    }
+
+    async fn alter_offsets(
+        &self,
+        config: &Config,
+        wanted: &BTreeMap<TopicPartition, Option<i64>>,
+    ) -> Result<(), ConnectorError> {
+        move_offset(self.settings(config)?, wanted.clone()).await
+    }
+
+    fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
+        Ok(Box::new(IcebergTask::new(self.settings(config)?)))
+    }
+}

@@ -1,0 +1,155 @@
+//! The sink's configuration keys, and the names of its tables.
+
+use std::path::Path;
+use std::time::Duration;
+
+use highwater_connector::Importance::{Low, Medium};
+use highwater_connector::KeyType::{Boolean, Choice, Int, List, String as Text};
+use highwater_connector::{Config, ConfigDef, ConfigKey, Problem, keys, name_parts};
+use twox_hash::XxHash3_128;
+
+use crate::catalog::{self, Allowed, TableName, Target};
+use crate::table::TableOptions;
+
+pub(crate) const NAMESPACE: &str = "iceberg.namespace";
+pub(crate) const STRING_COLUMNS: &str = "iceberg.string.columns";
+pub(crate) const UNFIT_VALUES: &str = "iceberg.unfit.values";
+pub(crate) const TRUNCATE_TIMES: &str = "time.truncate.enabled";
+const STATE_NAMESPACE: &str = "iceberg.state.namespace";
+const WRITE_MODE: &str = "write.mode";
+const DELETE_MODE: &str = "iceberg.delete.mode";
+const INTERVAL: &str = "iceberg.commit.interval.ms";
+const MEMORY: &str = "iceberg.memory.bytes";
+const FILE_BYTES: &str = "iceberg.target.file.bytes";
+const SNAPSHOT_AGE: &str = "iceberg.snapshot.max.age.ms";
+const SNAPSHOT_COUNT: &str = "iceberg.snapshot.max.count";
+const PLACEHOLDER: &str = "unavailable.value.placeholder";
+
+/// The text in [`NAMESPACE`] that stands for the source table's schema.
+pub(crate) const SOURCE_SCHEMA: &str = "${source.schema}";
+
+const KEYS: &[ConfigKey] = &keys! {
+    /// Namespace of the tables, in which `${source.schema}` stands for the source table's schema,
+    /// or its database in MySQL. Empty: that schema.
+    NAMESPACE: Text, Some(""), Medium;
+    /// Namespace of the table that holds the connector's checkpoint.
+    STATE_NAMESPACE: Text, Some("highwater"), Low;
+    /// `mirror` keeps each table equal to its source. `history` appends one row for each change.
+    WRITE_MODE: Choice(&["mirror", "history"]), Some("mirror"), Medium;
+    /// `position` writes position delete files. `rewrite` replaces each data file that loses a row,
+    /// for readers that do not support delete files.
+    DELETE_MODE: Choice(&["position", "rewrite"]), Some("position"), Medium;
+    /// Time between commits while changes arrive. -1: 10 seconds for a folder, and 60 otherwise.
+    INTERVAL: Int { min: -1, max: 3_600_000 }, Some("-1"), Medium;
+    /// Columns that are stored as the source's text, each as `SCHEMA.TABLE.COLUMN`.
+    STRING_COLUMNS: List, Some(""), Low;
+    /// Treatment of a value that its Iceberg type cannot hold, such as an infinite date: `error`
+    /// makes it a bad record, and `null` stores NULL. Keys are never changed.
+    UNFIT_VALUES: Choice(&["error", "null"]), Some("error"), Low;
+    /// Whether timestamps are truncated to microseconds. Otherwise a more precise value is a bad
+    /// record.
+    TRUNCATE_TIMES: Boolean, Some("false"), Low;
+    /// Memory for the buffered rows of all tables, in bytes. Further rows are written to files
+    /// before their commit.
+    MEMORY: Int { min: 1 << 16, max: 1 << 34 }, Some("67108864"), Low;
+    /// Size up to which data files are merged, in bytes.
+    FILE_BYTES: Int { min: 1 << 16, max: 1 << 30 }, Some("134217728"), Low;
+    /// Age after which an Iceberg snapshot expires. A query fails if its snapshot expires.
+    SNAPSHOT_AGE: Int { min: 0, max: 1 << 42 }, Some("3600000"), Low;
+    /// Maximum number of Iceberg snapshots that a table keeps, apart from tags and branches.
+    SNAPSHOT_COUNT: Int { min: 1, max: 10_000 }, Some("100"), Low;
+    /// The text that the source writes in place of an unchanged or unavailable value.
+    PLACEHOLDER: Text, Some("__debezium_unavailable_value"), Low;
+};
+
+pub(crate) fn definition() -> ConfigDef {
+    ConfigDef::new([&catalog::keys(), KEYS].concat())
+}
+
+/// The changes to values that the operator has allowed. The default allows none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rules {
+    pub(crate) truncates_times: bool,
+    pub(crate) nulls_unfit: bool,
+}
+
+/// The sink's validated configuration.
+pub(crate) struct Settings {
+    pub(crate) connector: String,
+    pub(crate) target: Target,
+    pub(crate) is_history: bool,
+    pub(crate) interval: Duration,
+    pub(crate) string_columns: Vec<String>,
+    pub(crate) rules: Rules,
+    pub(crate) memory_bytes: usize,
+    pub(crate) placeholder: String,
+    pub(crate) table_options: TableOptions,
+    namespace: String,
+    state_namespace: String,
+}
+
+impl Settings {
+    pub(crate) fn read(config: &Config, allowed: &Allowed, cache: &Path) -> Result<Self, Problem> {
+        let target = Target::read(config, allowed)?;
+        let namespace = config.given(NAMESPACE).unwrap_or(SOURCE_SCHEMA);
+        if namespace.replace(SOURCE_SCHEMA, "").contains("${") {
+            return Err(Problem::new(
+                NAMESPACE,
+                format!("has a placeholder other than {SOURCE_SCHEMA}"),
+            ));
+        }
+        let state_namespace = config
+            .given(STATE_NAMESPACE)
+            .ok_or_else(|| Problem::new(STATE_NAMESPACE, "must not be empty"))?;
+        let string_columns = config.list(STRING_COLUMNS);
+        if let Some(entry) = string_columns.iter().find(|entry| name_parts(entry).len() < 3) {
+            return Err(Problem::new(
+                STRING_COLUMNS,
+                format!("has {entry}, which is not SCHEMA.TABLE.COLUMN"),
+            ));
+        }
+        let memory_bytes = config.int(MEMORY) as usize;
+        Ok(Self {
+            connector: config.connector().to_owned(),
+            is_history: config.text(WRITE_MODE) == "history",
+            interval: match config.int(INTERVAL) {
+                0.. => config.millis(INTERVAL),
+                _ => Duration::from_secs(if target.is_local() { 10 } else { 60 }),
+            },
+            string_columns: string_columns.into_iter().map(str::to_owned).collect(),
+            rules: Rules {
+                truncates_times: config.flag(TRUNCATE_TIMES),
+                nulls_unfit: config.text(UNFIT_VALUES) == "null",
+            },
+            memory_bytes,
+            placeholder: config.text(PLACEHOLDER).to_owned(),
+            table_options: TableOptions {
+                rewrite_files: config.text(DELETE_MODE) == "rewrite",
+                target_file_bytes: config.int(FILE_BYTES) as u64,
+                buffer_bytes: memory_bytes / 2,
+                max_snapshots: config.int(SNAPSHOT_COUNT) as usize,
+                max_snapshot_age: config.millis(SNAPSHOT_AGE),
+                ..TableOptions::new(cache.to_owned())
+            },
+            namespace: namespace.to_owned(),
+            state_namespace: state_namespace.to_owned(),
+            target,
+        })
+    }
+
+    /// Returns the Iceberg table for a source table's qualified name.
+    pub(crate) fn table_name(&self, source: &str) -> TableName {
+        let mut parts = name_parts(source);
+        let name = parts.pop().unwrap_or_default();
+        TableName { namespace: self.namespace.replace(SOURCE_SCHEMA, &parts.join("_")), name }
+    }
+
+    /// Returns the table that holds the checkpoint. Its name is valid in every catalog, and a hash
+    /// keeps it unique.
+    pub(crate) fn state_table(&self) -> TableName {
+        let plain = self.connector.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        let hash = XxHash3_128::oneshot(self.connector.as_bytes()) as u32;
+        let name = format!("{:.64}_{hash:08x}", plain.to_ascii_lowercase());
+        TableName { namespace: self.state_namespace.clone(), name }
+    }
+}

@@ -1,0 +1,345 @@
+//! Applies one record to the tables and the ledger.
+//!
+//! The ledger follows every record, including those that a table has already committed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_cdc::apply::{Descriptions, ROW_ID, dialect_of, row_id};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::schema::{CHANGES_REPLACED, SchemaAction, SchemaChange};
+use highwater_connector::{
+    ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
+    TableDescription, TableKey, schema_topic,
+};
+use tokio::runtime::Handle;
+
+use super::checkpoint::Defect;
+use super::errors::{Result, bad_record};
+use super::lake::Lake;
+use super::layout::{Layout, Rows};
+use super::mirror::Mirror;
+use crate::table::SnapshotEnd;
+
+pub(super) struct Applier {
+    pub(super) lake: Lake,
+    /// The table without a key that is being read again. Until that ends, it has its rows twice.
+    pub(super) doubled: Option<String>,
+    context: Arc<dyn SinkContext>,
+    runtime: Handle,
+    descriptions: Descriptions,
+    /// The layout of each table's last row.
+    layouts: BTreeMap<String, Arc<Layout>>,
+}
+
+/// A record, its decoded form, and the qualified name of the table that it affects.
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    record: &'a LogRecord,
+    event: &'a ChangeEvent<'a>,
+    table: &'a str,
+}
+
+impl Change<'_> {
+    fn dialect(self) -> Option<Dialect> {
+        let envelope: serde_json::Value =
+            serde_json::from_slice(self.record.value.as_ref()?).ok()?;
+        dialect_of(envelope["source"]["connector"].as_str()?)
+    }
+}
+
+impl Applier {
+    pub(super) fn new(lake: Lake, context: Arc<dyn SinkContext>, runtime: Handle) -> Self {
+        Self {
+            lake,
+            doubled: None,
+            context,
+            runtime,
+            descriptions: Descriptions::default(),
+            layouts: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn forget_descriptions(&mut self) {
+        self.descriptions = Descriptions::default();
+        self.layouts.clear();
+    }
+
+    pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {
+        if event.operation != Operation::SnapshotRow && self.doubled == event.table {
+            self.doubled = None;
+        }
+        let change = event.qualified_table().map(|table| Change { record, event, table });
+        match (event.operation, change) {
+            // The snapshot that follows has the effect of those changes.
+            (Operation::Gap, _) if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) => {
+                Ok(())
+            }
+            (Operation::Gap, _) => {
+                self.lake.counts.gaps += 1;
+                self.note_skipped(record, event.qualified_table());
+                Ok(())
+            }
+            (Operation::Ddl, None) => Ok(()),
+            (_, None) => Err(bad_record("it names no table")),
+            (Operation::Ddl, Some(change)) => self.alter(change),
+            (Operation::Truncate, Some(change)) => self.truncate(change),
+            (Operation::SnapshotBegin, Some(change)) => self.begin_snapshot(change),
+            (Operation::SnapshotEnd, Some(change)) => self.end_snapshot(change),
+            (_, Some(change)) => self.write(change),
+        }
+    }
+
+    /// Applies `errors.tolerance` to a bad record.
+    pub(super) fn reject(
+        &mut self,
+        record: &LogRecord,
+        table: Option<&str>,
+        mut error: ConnectorError,
+    ) -> Result<()> {
+        let LogRecord { offset, from, .. } = record;
+        let subject = table.map(|table| format!(" for table {table}")).unwrap_or_default();
+        error.what = format!(
+            "the record at offset {offset} of {from}{subject} cannot be written: {}",
+            error.what
+        );
+        self.runtime.block_on(self.context.report(&SinkRecord::raw(record.clone()), error))?;
+        self.note_skipped(record, table);
+        Ok(())
+    }
+
+    /// Waits for the dead letters, which must be stored before a checkpoint passes their records.
+    pub(super) fn flush_reports(&self) -> Result<()> {
+        self.runtime.block_on(self.context.flush_reports())
+    }
+
+    fn note_skipped(&mut self, record: &LogRecord, table: Option<&str>) {
+        let ledger = &mut self.lake.state.ledger;
+        match table {
+            Some(table) => ledger.entry(table).note(Defect::Skipped, record.offset),
+            None => ledger.note_all(Defect::Skipped, record.offset),
+        }
+    }
+
+    fn describe(
+        &mut self,
+        change: Change<'_>,
+        version: Option<u32>,
+    ) -> Result<Option<TableDescription>> {
+        let Some(version) = version else { return Ok(None) };
+        let key = TableKey { table: change.table.to_owned(), version };
+        let topic = schema_topic(&change.record.from.topic);
+        let known = self.descriptions.including(&*self.context, &topic, Some(&key));
+        Ok(self.runtime.block_on(known)?.get(&key).cloned())
+    }
+
+    fn layout_of_row(&mut self, change: Change<'_>) -> Result<Arc<Layout>> {
+        let (version, has_row_id) = (change.event.hw.table_version, row_id(change.event).is_some());
+        if let Some(known) = self.layouts.get(change.table)
+            && Some(known.description.version) == version
+            && known.has_row_id == has_row_id
+        {
+            return Ok(Arc::clone(known));
+        }
+        let description = self.describe(change, version)?.filter(|found| !found.columns.is_empty());
+        let description = description
+            .ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
+        let layout = Arc::new(Layout::new(description, change.dialect(), has_row_id));
+        let ledger = &mut self.lake.state.ledger;
+        if ledger.began_late && !ledger.tables.contains_key(change.table) {
+            ledger.entry(change.table).note(Defect::Skipped, change.record.offset);
+        }
+        self.register(change, &layout)?;
+        self.layouts.insert(change.table.to_owned(), Arc::clone(&layout));
+        Ok(layout)
+    }
+
+    /// Opens or creates the table for a source table that is known to exist.
+    fn register(&mut self, change: Change<'_>, layout: &Layout) -> Result<()> {
+        self.lake.open(change.table, Some(layout))?;
+        let entry = self.lake.state.ledger.entry(change.table);
+        entry.table_id.clone_from(&layout.description.identity.id);
+        if std::mem::take(&mut entry.is_removed) {
+            entry.defects.retain(|_, offset| *offset >= change.record.offset);
+        }
+        Ok(())
+    }
+
+    /// Returns the record's table if it is open and lacks the record. Alters it to match `layout`.
+    fn admit(
+        &mut self,
+        change: Change<'_>,
+        layout: Option<&Arc<Layout>>,
+    ) -> Result<Option<&mut Mirror>> {
+        let Some(mirror) = self.lake.mirrors.get_mut(change.table) else { return Ok(None) };
+        if !mirror.admit(change.record)? {
+            return Ok(None);
+        }
+        if let Some(layout) = layout
+            && mirror.follow(layout, change.event.hw.generation)?
+        {
+            // A snapshot that has delivered no row yet still supplies all values.
+            let offset = mirror.empty_snapshot.map_or(change.record.offset, |begin| begin - 1);
+            self.lake.state.ledger.entry(change.table).note(Defect::Unfilled, offset);
+        }
+        Ok(Some(mirror))
+    }
+
+    fn write(&mut self, change: Change<'_>) -> Result<()> {
+        let Change { record, event, .. } = change;
+        let layout = self.layout_of_row(change)?;
+        let rows = layout.read(event, &self.lake.settings.placeholder)?;
+        if !layout.description.identity.cascades.is_empty()
+            && record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER)
+        {
+            for key in layout.cascades(&rows) {
+                let entries = self.lake.state.ledger.tables.values_mut();
+                entries
+                    .filter(|entry| entry.table_id.as_ref() == Some(&key.table_id))
+                    .for_each(|child| child.note(Defect::Cascade, record.offset));
+            }
+        }
+        match self.admit(change, Some(&layout))? {
+            Some(mirror) if mirror.checkpoint.is_history => {
+                mirror.append(Some(&layout), record, event, rows)?
+            }
+            Some(mirror) => mirror.write(&layout, event, rows)?,
+            None => return Ok(()),
+        }
+        self.lake.counts.rows += 1;
+        Ok(())
+    }
+
+    /// Opens the table of a record without rows. Such a record can have an outdated description,
+    /// which therefore serves only to create the table.
+    fn open_for_mark(&mut self, change: Change<'_>) -> Result<()> {
+        if self.lake.mirrors.contains_key(change.table) {
+            return Ok(());
+        }
+        let description = self.describe(change, change.event.hw.table_version)?;
+        let is_removed = self.lake.state.ledger.entry(change.table).is_removed;
+        match description
+            .filter(|found| !is_removed && !found.identity.is_dropped && !found.columns.is_empty())
+        {
+            Some(description) => {
+                self.register(change, &Layout::new(description, change.dialect(), false))
+            }
+            None => self.lake.open(change.table, None),
+        }
+    }
+
+    fn truncate(&mut self, change: Change<'_>) -> Result<()> {
+        self.open_for_mark(change)?;
+        match self.admit(change, None)? {
+            Some(mirror) if mirror.checkpoint.is_history => {
+                mirror.append(None, change.record, change.event, Rows::default())
+            }
+            Some(mirror) => mirror.truncate(),
+            None => Ok(()),
+        }
+    }
+
+    fn begin_snapshot(&mut self, change: Change<'_>) -> Result<()> {
+        self.open_for_mark(change)?;
+        self.lake.state.ledger.entry(change.table).snapshot_from = Some(change.record.offset);
+        let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
+        let Some(mirror) = mirror else { return Ok(()) };
+        mirror.writer.begin_snapshot()?;
+        mirror.empty_snapshot = Some(change.record.offset);
+        let is_doubled = mirror.checkpoint.has_rows && mirror.writer.key().is_empty();
+        self.doubled = is_doubled.then(|| change.table.to_owned());
+        Ok(())
+    }
+
+    fn end_snapshot(&mut self, change: Change<'_>) -> Result<()> {
+        self.open_for_mark(change)?;
+        let is_new = self.admit(change, None)?.is_some();
+        let (Lake { state, mirrors, counts, .. }, offset) = (&mut self.lake, change.record.offset);
+        let entry = state.ledger.entry(change.table);
+        let Some(mirror) = mirrors.get_mut(change.table).filter(|_| is_new) else {
+            entry.end_snapshot(offset);
+            return Ok(());
+        };
+        mirror.settle(entry, offset, counts)?;
+        mirror.empty_snapshot = None;
+        // Without a key, the old rows would remain as duplicates.
+        if !entry.end_snapshot(offset) && !mirror.writer.key().is_empty() {
+            mirror.writer.cancel_snapshot()?;
+        } else if matches!(mirror.writer.end_snapshot()?, SnapshotEnd::KeysLost) {
+            entry.note(Defect::Skipped, offset);
+        }
+        Ok(())
+    }
+
+    fn alter(&mut self, change: Change<'_>) -> Result<()> {
+        let ddl = change
+            .event
+            .schema_change()
+            .map_err(|_| bad_record("its schema change is not readable"))?;
+        // Without a structured change, the next row shows the new columns.
+        let Some(ddl) = ddl else { return Ok(()) };
+        let change = Change { table: &ddl.table, ..change };
+        self.layouts.remove(change.table);
+        self.note_departed_rows(change, &ddl);
+        if ddl.columns.is_empty() {
+            return Ok(());
+        }
+        let description =
+            self.describe(change, Some(ddl.version))?.unwrap_or_else(|| ddl.description());
+        if ddl.actions.contains(&SchemaAction::TableDropped) {
+            // The rows of a rebuilt table stay visible until its replacement has been read.
+            return if description.identity.is_rebuilt || ddl.is_displaced {
+                Ok(())
+            } else {
+                self.remove(change, &ddl)
+            };
+        }
+        let (dialect, mirror) = (change.dialect(), self.lake.mirrors.get(change.table));
+        let has_row_id = dialect == Some(Dialect::Oracle)
+            && mirror.is_some_and(|mirror| mirror.writer.schema().field_named(ROW_ID).is_some());
+        let layout = Arc::new(Layout::new(description, dialect, has_row_id));
+        self.register(change, &layout)?;
+        self.admit(change, Some(&layout))?;
+        for action in &ddl.actions {
+            if let SchemaAction::TableRenamed { from } = action {
+                self.remove(Change { table: from, ..change }, &ddl)?;
+                self.note_unfilled(change);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_unfilled(&mut self, change: Change<'_>) {
+        let entry = self.lake.state.ledger.tables.get_mut(change.table);
+        if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
+            entry.note(Defect::Unfilled, change.record.offset);
+        }
+    }
+
+    /// Reports a partitioned table that still has the rows of a detached or dropped partition.
+    fn note_departed_rows(&mut self, change: Change<'_>, ddl: &SchemaChange) {
+        for action in &ddl.actions {
+            let root = match action {
+                SchemaAction::PartitionDetached { parents } => parents.last(),
+                SchemaAction::TableDropped => ddl.parents.last(),
+                _ => None,
+            };
+            if let Some(root) = root {
+                self.note_unfilled(Change { table: &root.table, ..change });
+            }
+        }
+    }
+
+    /// Empties the copy of a table that was dropped or renamed, unless another table has its name.
+    fn remove(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
+        self.layouts.remove(change.table);
+        self.lake.open(change.table, None)?;
+        let entry = self.lake.state.ledger.entry(change.table);
+        if entry.table_id.is_some() && entry.table_id != ddl.table_id {
+            return Ok(());
+        }
+        entry.is_removed = true;
+        let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
+        mirror.map_or(Ok(()), Mirror::truncate)
+    }
+}

@@ -1,0 +1,44 @@
+//! The errors of the sink task.
+
+use highwater_cdc::apply::PositionLost;
+use highwater_connector::text::shell_word;
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+
+pub(super) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
+
+pub(super) const RECORD: &str = "ICEBERG_RECORD";
+pub(super) const TAKEN: &str = "ICEBERG_TABLE_TAKEN";
+pub(super) const NOT_A_TRAIL: &str = "ICEBERG_NOT_A_TRAIL";
+const INTERRUPTED: &str = "ICEBERG_INTERRUPTED";
+const POSITION_LOST: &str = "ICEBERG_POSITION_LOST";
+
+const KEPT: &str = "all records in the log, and each table's rows with their checkpoint";
+
+pub(super) fn stop(code: &'static str, what: String, remedy: String) -> ConnectorError {
+    ConnectorError::stop(code, ErrorKind::Sink, what, remedy).keeping(KEPT)
+}
+
+/// Returns an error after which the task starts again from its checkpoint.
+pub(super) fn interrupted(what: impl Into<String>) -> ConnectorError {
+    ConnectorError::again(INTERRUPTED, ErrorKind::Sink, what).keeping(KEPT)
+}
+
+pub(super) fn position_lost(lost: PositionLost) -> ConnectorError {
+    lost.stop(POSITION_LOST).keeping(KEPT)
+}
+
+/// Returns the command that changes a setting.
+pub(super) fn patch(key: &str, value: &str) -> String {
+    format!("highwater connector patch {CONNECTOR_NAME} {}", shell_word(&format!("{key}={value}")))
+}
+
+/// Returns the error for one record, to which `errors.tolerance` applies.
+pub(super) fn bad_record(what: impl Into<String>) -> ConnectorError {
+    let remedy = format!("skip such records: {}", patch("errors.tolerance", "all"));
+    ConnectorError { kind: ErrorKind::Data, ..stop(RECORD, what.into(), remedy) }
+}
+
+pub(super) fn not_a_trail(what: String) -> ConnectorError {
+    let remedy = "set topics to the trail of one database source that has no converters, and remove the sink's transforms";
+    stop(NOT_A_TRAIL, what, remedy.to_owned())
+}

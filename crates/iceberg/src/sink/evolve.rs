@@ -1,0 +1,203 @@
+//! Plans the Iceberg schema for a version of a source table, by column id. Performs no I/O.
+
+use std::collections::{BTreeSet, HashSet};
+
+use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS};
+use highwater_connector::{Column, name_part};
+use serde::{Deserialize, Serialize};
+
+use super::layout::Layout;
+use super::value::iceberg_type;
+use crate::format::{Field, Schema, Type};
+
+/// The stored link between a source table's columns and an Iceberg table's fields.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Mapping {
+    pub(super) table_id: Option<String>,
+    pub(super) columns: Vec<MappedColumn>,
+    /// The ids of the columns that left the table, but may still exist in the source.
+    withheld: BTreeSet<String>,
+    /// The highest field id so far, including those of uncommitted schemas.
+    pub(super) last_field: i32,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct MappedColumn {
+    pub(super) name: String,
+    id: Option<String>,
+    field: i32,
+    /// The column's first id, if the source has replaced it for lack of proof.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    former_id: Option<String>,
+    /// The entry of `iceberg.string.columns` that matched the column, possibly under another name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) string_entry: Option<String>,
+}
+
+/// A table's next schema. Its first fields are the source's columns, in order.
+pub(super) struct Plan {
+    pub(super) schema: Schema,
+    pub(super) key: Vec<i32>,
+    pub(super) mapping: Mapping,
+    /// Whether the existing rows lack values that the source has.
+    pub(super) loses_values: bool,
+    /// Whether the existing rows lack a column of the key, so that no change could find them.
+    pub(super) loses_key: bool,
+}
+
+pub(super) struct Planner<'a> {
+    pub(super) layout: &'a Layout,
+    /// The table's present fields. Empty for a new table.
+    pub(super) fields: &'a [Field],
+    pub(super) mapping: &'a Mapping,
+    pub(super) string_columns: &'a [String],
+    pub(super) is_history: bool,
+}
+
+/// Returns the entry of `iceberg.string.columns` that names a column.
+pub(super) fn string_entry(layout: &Layout, column: &str) -> String {
+    format!("{}.{}", layout.description.table, name_part(column))
+}
+
+impl Planner<'_> {
+    pub(super) fn plan(&self) -> Plan {
+        let description = &self.layout.description;
+        let mut plan = Plan {
+            schema: Schema { schema_id: 0, fields: Vec::new(), identifier_field_ids: Vec::new() },
+            key: Vec::new(),
+            mapping: Mapping {
+                table_id: description.identity.id.clone(),
+                last_field: self.mapping.last_field,
+                ..Mapping::default()
+            },
+            loses_values: false,
+            loses_key: false,
+        };
+        for column in &description.columns {
+            self.add_column(&mut plan, column);
+        }
+        if self.is_same_table() {
+            let is_kept = |old: &MappedColumn| plan.schema.field(old.field).is_some();
+            let left = self
+                .mapping
+                .columns
+                .iter()
+                .filter(|old| !is_kept(old))
+                .filter_map(|old| old.id.as_ref());
+            let may_return = |id: &&String| !self.is_delivered(id) && !self.is_dropped(id);
+            plan.mapping.withheld =
+                left.chain(&self.mapping.withheld).filter(may_return).cloned().collect();
+        }
+        let reserved = if self.is_history { &HISTORY_COLUMNS[..] } else { &[] };
+        let mut taken = reserved.iter().map(|(name, _)| (*name).to_owned()).collect();
+        plan.schema.fields.iter_mut().for_each(|field| make_unique(field, &mut taken));
+        if self.is_history {
+            self.add_history(&mut plan, &mut taken);
+        }
+        if plan.key.iter().all(|id| plan.schema.field(*id).is_some_and(|field| field.required)) {
+            plan.schema.identifier_field_ids.clone_from(&plan.key);
+        }
+        plan
+    }
+
+    fn is_same_table(&self) -> bool {
+        self.mapping.table_id == self.layout.description.identity.id
+    }
+
+    fn is_delivered(&self, id: &String) -> bool {
+        self.layout.description.columns.iter().any(|column| column.id.as_ref() == Some(id))
+    }
+
+    fn is_dropped(&self, id: &String) -> bool {
+        self.layout.description.identity.dropped_columns.contains(id)
+    }
+
+    /// Finds a column by its id. A source that cannot prove the id reads the table again, and until
+    /// then the column of the same name is the best match.
+    fn predecessor(&self, column: &Column) -> Option<&MappedColumn> {
+        let known = || self.mapping.columns.iter();
+        let named = || known().find(|old| old.name == column.name);
+        if !self.is_same_table() || column.id.is_none() {
+            return named();
+        }
+        let is_unproven = |old: &&MappedColumn| {
+            old.id.as_ref().is_none_or(|id| {
+                !self.is_delivered(id) && (!self.is_dropped(id) || old.former_id == column.id)
+            })
+        };
+        known().find(|old| old.id == column.id).or_else(|| named().filter(is_unproven))
+    }
+
+    fn add_column(&self, plan: &mut Plan, column: &Column) {
+        let old = self.predecessor(column);
+        let entries = [
+            Some(string_entry(self.layout, &column.name)),
+            old.and_then(|old| old.string_entry.clone()),
+        ];
+        let string_entry =
+            entries.into_iter().flatten().find(|entry| self.string_columns.contains(entry));
+        let kind = match string_entry {
+            Some(_) => Type::String,
+            None => iceberg_type(ColumnType::of(self.layout.dialect, column).kind, column.key),
+        };
+        let is_key = column.key && !self.is_history;
+        let may_require = is_key && !column.nullable && !matches!(kind, Type::Float | Type::Double);
+        let mut field =
+            match old.and_then(|old| self.fields.iter().find(|field| field.id == old.field)) {
+                Some(field) if field.kind.widens_to(&kind) => Field { kind, ..field.clone() },
+                Some(field) if kind != Type::Float && kind.widens_to(&field.kind) => field.clone(),
+                _ => {
+                    let returns = self.is_same_table()
+                        && column.id.as_ref().is_some_and(|id| self.mapping.withheld.contains(id));
+                    plan.loses_values |= !self.is_history && (old.is_some() || returns || is_key);
+                    plan.loses_key |= is_key;
+                    plan.mapping.last_field += 1;
+                    Field::new(plan.mapping.last_field, &column.name, kind, self.fields.is_empty())
+                }
+            };
+        field.name.clone_from(&column.name);
+        field.required &= may_require;
+        let first_id = old
+            .filter(|_| self.is_same_table())
+            .and_then(|old| old.former_id.as_ref().or(old.id.as_ref()));
+        plan.mapping.columns.push(MappedColumn {
+            name: column.name.clone(),
+            id: column.id.clone(),
+            field: field.id,
+            former_id: first_id.filter(|id| column.id.as_ref() != Some(id)).cloned(),
+            string_entry,
+        });
+        plan.key.extend(is_key.then_some(field.id));
+        plan.schema.fields.push(field);
+    }
+
+    /// Appends the columns that describe a change, and then those that the source no longer has.
+    fn add_history(&self, plan: &mut Plan, taken: &mut HashSet<String>) {
+        for (name, kind) in HISTORY_COLUMNS {
+            let known = self.fields.iter().find(|field| field.name == name).cloned();
+            plan.schema.fields.push(known.unwrap_or_else(|| {
+                plan.mapping.last_field += 1;
+                Field::new(plan.mapping.last_field, name, iceberg_type(kind, false), false)
+            }));
+        }
+        for mut field in self.fields.iter().cloned() {
+            if plan.schema.field(field.id).is_none() {
+                make_unique(&mut field, taken);
+                plan.schema.fields.push(field);
+            }
+        }
+    }
+}
+
+/// Appends a number to a name that is taken. Spark and Trino cannot read a table in which two names
+/// differ only in case.
+fn make_unique(field: &mut Field, taken: &mut HashSet<String>) {
+    let (wanted, mut number) = (field.name.clone(), 1);
+    while !taken.insert(field.name.to_lowercase()) {
+        number += 1;
+        field.name = format!("{wanted}_{number}");
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,67 @@
+use highwater_connector::{Dialect, TableDescription};
+
+use super::*;
+
+/// Plans each version in turn, and prints the last plan. A column is `ID NAME TYPE`, with `*`
+/// before the id of a key column, or only the `ID` if it was dropped.
+fn evolved(is_history: bool, versions: &[&str]) -> String {
+    let (mut fields, mut mapping, mut effect) = (Vec::new(), Mapping::default(), "");
+    for version in versions {
+        let mut description = TableDescription { table: "s.t".to_owned(), ..Default::default() };
+        for column in version.split(", ") {
+            match column.split(' ').collect::<Vec<_>>()[..] {
+                [id, name, declared] => description.columns.push(Column {
+                    id: Some(id.trim_start_matches('*').to_owned()),
+                    key: id.starts_with('*'),
+                    name: name.to_owned(),
+                    source_type: declared.to_owned(),
+                    ..Column::default()
+                }),
+                _ => description.identity.dropped_columns.push(column.to_owned()),
+            }
+        }
+        let layout = &Layout::new(description, Some(Dialect::Postgres), false);
+        let string_columns = &["s.t.raw".to_owned()];
+        let plan =
+            Planner { layout, fields: &fields, mapping: &mapping, string_columns, is_history }
+                .plan();
+        effect = if plan.loses_key {
+            "; emptied"
+        } else if plan.loses_values {
+            "; unfilled"
+        } else {
+            ""
+        };
+        (fields, mapping) = (plan.schema.fields, plan.mapping);
+    }
+    let own =
+        fields.iter().filter(|field| HISTORY_COLUMNS.iter().all(|(name, _)| field.name != *name));
+    own.map(|field| format!("{} {} {}", field.id, field.name, field.kind))
+        .collect::<Vec<_>>()
+        .join(", ")
+        + effect
+}
+
+#[test]
+fn a_field_keeps_its_id_only_while_its_values_are_right() {
+    for (versions, expected) in [
+        (&["a x text, b y date", "a y text, b x date"][..], "1 y string, 2 x date"),
+        (&["*a x integer", "*a x bigint", "*a x smallint"], "1 x long"),
+        (&["a x text", "a, b x text"], "2 x string"),
+        (&["a x text", "a y text, b x text"], "1 y string, 2 x string"),
+        (&["a x text", "b x text", "b, a x text"], "1 x string"),
+        (&["a x integer", "a x text"], "2 x string; unfilled"),
+        (&["a x text", "b y text", "a x text"], "3 x string; unfilled"),
+        (&["*a x integer", "*a x text"], "2 x string; emptied"),
+        (&["a raw date", "a renamed date"], "1 renamed string"),
+        (&["a v text, b V text"], "1 v string, 2 V_2 string"),
+    ] {
+        assert_eq!(evolved(false, versions), expected, "{versions:?}");
+    }
+}
+
+#[test]
+fn a_history_table_keeps_every_field() {
+    let versions = ["*a x integer, b __op text", "*a x text, b"];
+    assert_eq!(evolved(true, &versions), "9 x string, 1 x_2 int, 2 __op_2 string");
+}

@@ -1,0 +1,138 @@
+//! The connector's checkpoint, and what it knows about each table as of that offset.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::apply::{Applied, LastRecord, StoredMarks};
+use highwater_connector::Generation;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::checkpoint::{Defect, Defects, Stored};
+use crate::catalog::Catalog;
+use crate::error::Result;
+use crate::settings::Settings;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Ledger {
+    /// The id of the only task that may commit.
+    pub(super) owner: String,
+    /// The id of this pass through the topic. The offsets of different passes are unrelated.
+    pub(super) pass: String,
+    pub(super) topic: Option<String>,
+    topic_id: Option<String>,
+    /// All tables have the effects of the records before this offset.
+    pub(crate) next_offset: Option<i64>,
+    last_record: Option<LastRecord>,
+    generation: Option<Generation>,
+    lane_marks: StoredMarks,
+    /// Whether reading began after the topic's first record.
+    pub(super) began_late: bool,
+    /// The tables, by their qualified names in the source.
+    pub(crate) tables: BTreeMap<String, Entry>,
+}
+
+impl Stored for Ledger {
+    const PROPERTY: &str = "highwater.ledger";
+}
+
+impl Ledger {
+    /// Reads the ledger without claiming it.
+    pub(crate) fn load(catalog: &dyn Catalog, settings: &Settings) -> Result<Option<Self>> {
+        catalog.peek(&settings.state_table())?.map_or(Ok(None), |table| Self::read(&table))
+    }
+
+    pub(super) fn applied(&self) -> Applied {
+        Applied {
+            topic_id: self.topic_id.clone(),
+            next_offset: self.next_offset,
+            last_record: self.last_record,
+            marks: self.lane_marks.clone().restore(self.generation),
+        }
+    }
+
+    pub(super) fn set_applied(&mut self, applied: &Applied) {
+        self.topic_id.clone_from(&applied.topic_id);
+        self.next_offset = applied.next_offset;
+        self.last_record = applied.last_record;
+        self.generation = applied.marks.generation;
+        self.lane_marks = StoredMarks::of(&applied.marks);
+    }
+
+    /// Makes all tables apply the following records, whatever their offsets are.
+    pub(super) fn begin_pass(&mut self) {
+        self.pass = Uuid::new_v4().simple().to_string();
+        for entry in self.tables.values_mut() {
+            if entry.snapshot_from.take().is_some() {
+                entry.note(Defect::Skipped, -1);
+            }
+            entry.defects.values_mut().for_each(|offset| *offset = -1);
+        }
+    }
+
+    /// Sets or deletes the offset at an operator's request.
+    pub(super) fn move_to(&mut self, offset: Option<i64>) {
+        let mut moved = self.applied().moved_to(offset);
+        match offset {
+            _ if offset.is_none() || offset < self.next_offset => self.begin_pass(),
+            Some(next) if offset > self.next_offset => self.begin_at(next),
+            _ => {}
+        }
+        self.topic = self.topic.take().filter(|_| offset.is_some());
+        // A later start must still notice a recreated topic, or tables would skip its records.
+        moved.topic_id = self.topic_id.take().filter(|_| offset >= self.next_offset);
+        self.set_applied(&moved);
+    }
+
+    /// Records the first offset that is read. Only a snapshot supplies the rows from before it.
+    pub(super) fn begin_at(&mut self, offset: i64) {
+        self.began_late = offset > 0;
+        if self.began_late {
+            self.note_all(Defect::Skipped, offset - 1);
+        }
+    }
+
+    pub(super) fn entry(&mut self, source: &str) -> &mut Entry {
+        self.tables.entry(source.to_owned()).or_default()
+    }
+
+    pub(super) fn note_all(&mut self, defect: Defect, offset: i64) {
+        self.tables.values_mut().for_each(|entry| entry.note(defect, offset));
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    /// The id of the source table that last had the name.
+    pub(super) table_id: Option<String>,
+    /// The table's number of commits. A table with fewer was replaced.
+    pub(super) commits: u64,
+    /// Whether the source table was dropped or renamed.
+    pub(crate) is_removed: bool,
+    /// The offset at which the running snapshot began.
+    pub(super) snapshot_from: Option<i64>,
+    pub(super) defects: Defects,
+}
+
+impl Entry {
+    /// Returns the reason why the table needs a snapshot, as the predicate of a sentence.
+    pub(crate) fn defect(&self) -> Option<&'static str> {
+        self.defects.keys().next().filter(|_| !self.is_removed).map(|defect| defect.text())
+    }
+
+    pub(super) fn note(&mut self, defect: Defect, offset: i64) {
+        let last = self.defects.entry(defect).or_insert(offset);
+        *last = offset.max(*last);
+    }
+
+    /// Ends the running snapshot, and clears the defects that it has repaired. Returns true if none
+    /// of its records is missing.
+    pub(super) fn end_snapshot(&mut self, end: i64) -> bool {
+        let Some(begin) = self.snapshot_from.take() else { return false };
+        // During a snapshot, a change can precede the row that it changes.
+        self.defects.retain(|defect, offset| match defect {
+            Defect::MissedChange => *offset > end,
+            _ => *offset >= begin,
+        });
+        !self.defects.contains_key(&Defect::Skipped)
+    }
+}

@@ -1,0 +1,268 @@
+//! Writes the changes of one source table to its Iceberg table.
+
+use std::sync::Arc;
+
+use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::text::row_data;
+use highwater_connector::{ConnectorError, Generation, LogRecord};
+
+use super::checkpoint::{Checkpoint, Defect, Stored as _};
+use super::errors::{Result, bad_record, patch, position_lost};
+use super::evolve::{Planner, string_entry};
+use super::layout::{Cell, Layout, Rows};
+use super::ledger::Entry;
+use super::progress::Counts;
+use super::value::{Unfit, parse};
+use crate::data::{Row, Value};
+use crate::settings::{STRING_COLUMNS, Settings, TRUNCATE_TIMES, UNFIT_VALUES};
+use crate::table::TableWriter;
+
+pub(super) struct Mirror {
+    pub(super) writer: TableWriter,
+    pub(super) checkpoint: Checkpoint,
+    /// Whether the table has received a record in this round.
+    pub(super) is_changed: bool,
+    /// The offset at which a snapshot began, until the next row is written.
+    pub(super) empty_snapshot: Option<i64>,
+    /// The source table's version that the schema matches.
+    layout: Option<Arc<Layout>>,
+    settings: Arc<Settings>,
+    converted: u64,
+}
+
+impl Mirror {
+    pub(super) fn new(
+        writer: TableWriter,
+        mut checkpoint: Checkpoint,
+        settings: Arc<Settings>,
+    ) -> Self {
+        checkpoint.mapping.last_field =
+            checkpoint.mapping.last_field.max(writer.metadata().last_column_id);
+        Self {
+            writer,
+            checkpoint,
+            is_changed: false,
+            empty_snapshot: None,
+            layout: None,
+            settings,
+            converted: 0,
+        }
+    }
+
+    /// Returns false if the table has the record already, from a round that was not completed.
+    pub(super) fn admit(&mut self, record: &LogRecord) -> Result<bool> {
+        let Checkpoint { next_offset, newest_timestamp, source, .. } = &self.checkpoint;
+        let LogRecord { from, offset, timestamp, .. } = record;
+        let is_new = *offset >= *next_offset;
+        if !is_new && *timestamp > *newest_timestamp {
+            return Err(position_lost(PositionLost(format!(
+                "offset {offset} of {from} is not the record that the copy of {source} applied; the log was restored or replaced"
+            ))));
+        }
+        self.is_changed |= is_new;
+        Ok(is_new)
+    }
+
+    /// Changes the schema to match `layout`. Returns true if the existing rows need a snapshot.
+    pub(super) fn follow(&mut self, layout: &Arc<Layout>, generation: Generation) -> Result<bool> {
+        if self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) {
+            return Ok(false);
+        }
+        let Checkpoint { mapping, is_history, has_rows, .. } = &self.checkpoint;
+        let plan = Planner {
+            layout,
+            fields: &self.writer.schema().fields,
+            mapping,
+            string_columns: &self.settings.string_columns,
+            is_history: *is_history,
+        }
+        .plan();
+        // After an offset reset, a source gives new ids to tables that have not changed.
+        let is_replaced = mapping.table_id.is_some()
+            && mapping.table_id != plan.mapping.table_id
+            && self.checkpoint.generation == Some(generation);
+        let is_unfilled = *has_rows && !is_history && (plan.loses_values || is_replaced);
+        if plan.loses_key {
+            self.truncate()?;
+        }
+        self.writer.alter(plan.schema, plan.key, &Default::default())?;
+        self.checkpoint.mapping = plan.mapping;
+        self.checkpoint.generation = Some(generation);
+        self.layout = Some(Arc::clone(layout));
+        Ok(is_unfilled)
+    }
+
+    pub(super) fn truncate(&mut self) -> Result<()> {
+        self.checkpoint.has_rows = false;
+        Ok(self.writer.truncate()?)
+    }
+
+    /// Applies an insert, update, delete or snapshot row. A bad record changes nothing.
+    pub(super) fn write(
+        &mut self,
+        layout: &Layout,
+        event: &ChangeEvent<'_>,
+        rows: Rows<'_>,
+    ) -> Result<()> {
+        match (event.operation, rows.before, rows.after) {
+            (Operation::Delete, Some(before), _) => {
+                let old = self.old_row(layout, before)?;
+                self.writer.delete(old)?;
+            }
+            (Operation::Update, mut before, Some(mut after))
+                if before.is_some() || !layout.key.is_empty() =>
+            {
+                let moves = before
+                    .as_mut()
+                    .is_some_and(|before| join_keys(&layout.key, before, &mut after));
+                let before = before.filter(|_| moves || layout.key.is_empty());
+                let old = before.map(|before| self.old_row(layout, before)).transpose()?;
+                let row = self.convert(layout, &after, &Value::Unchanged)?;
+                self.writer.update(old, row)?;
+            }
+            (Operation::Insert | Operation::SnapshotRow, _, Some(after)) => {
+                let missing = if event.states.is_empty() { Value::Null } else { Value::Unchanged };
+                let row = self.convert(layout, &after, &missing)?;
+                self.writer.insert(row)?;
+            }
+            _ => return Err(bad_record("it lacks the old or the new row")),
+        }
+        self.checkpoint.has_rows = true;
+        self.empty_snapshot = None;
+        Ok(())
+    }
+
+    /// Appends a change to a history table. A truncate has no layout.
+    pub(super) fn append(
+        &mut self,
+        layout: Option<&Layout>,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+        mut rows: Rows<'_>,
+    ) -> Result<()> {
+        let (names, key) =
+            layout.map(|layout| (&layout.names[..], &layout.key[..])).unwrap_or_default();
+        let entry = HistoryEntry::of(event.operation, &rows.images(), names, key);
+        let mut row = match layout.zip(rows.after.or(rows.before)) {
+            Some((layout, cells)) => self.convert(layout, &cells, &Value::Null)?,
+            None => vec![Value::Null; self.checkpoint.mapping.columns.len()],
+        };
+        row.extend([
+            Value::from(entry.operation),
+            event.commit_time_us().map_or(Value::Null, Value::Integer),
+            Value::Integer(record.from.partition.into()),
+            Value::Integer(record.offset),
+            entry.old_key.map_or(Value::Null, Value::from),
+            entry.unchanged.map_or(Value::Null, Value::from),
+        ]);
+        row.resize(self.writer.schema().fields.len(), Value::Null);
+        Ok(self.writer.insert(row)?)
+    }
+
+    /// Converts the values by which a row is found: its key, or all of them.
+    fn old_row(&mut self, layout: &Layout, mut cells: Vec<Cell<'_>>) -> Result<Row> {
+        for (cell, column) in cells.iter_mut().zip(&layout.description.columns) {
+            if !column.key && !layout.key.is_empty() {
+                *cell = Cell::Missing;
+            }
+        }
+        if cells.iter().all(Cell::is_missing) {
+            return Err(bad_record("it has neither a key nor an old value"));
+        }
+        self.convert(layout, &cells, &Value::Unchanged)
+    }
+
+    fn convert(&mut self, layout: &Layout, cells: &[Cell<'_>], missing: &Value) -> Result<Row> {
+        let (fields, rules) = (&self.writer.schema().fields, self.settings.rules);
+        let mut row = Vec::with_capacity(fields.len());
+        for (at, (cell, field)) in cells.iter().zip(fields).enumerate() {
+            let is_key = layout.description.columns[at].key;
+            let parsed = match cell {
+                Cell::Text(text) => parse(&field.kind, layout.dialect, text),
+                Cell::Null if !field.required => Ok(Value::Null),
+                Cell::Missing if !is_key || self.settings.is_history => Ok(missing.clone()),
+                _ => return Err(bad_record(format!("key column {} has no value", field.name))),
+            };
+            self.converted += u64::from(parsed.is_err());
+            row.push(match parsed {
+                Ok(value) => value,
+                Err(Unfit::TooPrecise(micros)) if rules.truncates_times && !is_key => {
+                    Value::Integer(micros)
+                }
+                Err(Unfit::OutOfRange) if rules.nulls_unfit && !is_key => Value::Null,
+                Err(unfit) => {
+                    self.converted -= 1;
+                    let key = key_text(&layout.names, &layout.key, cells);
+                    let place = if key.is_empty() {
+                        key
+                    } else {
+                        format!(" at key {}", row_data(format!("{key:.200}")))
+                    };
+                    let what = format!(
+                        "the value of column {}{place} does not fit Iceberg's type {}",
+                        layout.names[at], field.kind
+                    );
+                    let remedy = self.remedy(layout, at, unfit);
+                    return Err(ConnectorError { remedy, ..bad_record(what) });
+                }
+            });
+        }
+        Ok(row)
+    }
+
+    fn remedy(&self, layout: &Layout, column: usize, unfit: Unfit) -> String {
+        let entries =
+            [&self.settings.string_columns[..], &[string_entry(layout, &layout.names[column])]]
+                .concat();
+        let as_text = format!(
+            "store the column as text: {}; then request a snapshot of {}",
+            patch(STRING_COLUMNS, &entries.join(",")),
+            layout.description.table,
+        );
+        match unfit {
+            _ if layout.key.contains(&column) => as_text,
+            Unfit::TooPrecise(_) => format!(
+                "keep six fractional digits: {}; or {as_text}",
+                patch(TRUNCATE_TIMES, "true")
+            ),
+            Unfit::OutOfRange => {
+                format!("store NULL instead: {}; or {as_text}", patch(UNFIT_VALUES, "null"))
+            }
+        }
+    }
+
+    /// Writes the buffered changes, and reports those up to `offset` that did not find their rows.
+    pub(super) fn settle(
+        &mut self,
+        entry: &mut Entry,
+        offset: i64,
+        counts: &mut Counts,
+    ) -> Result<()> {
+        self.writer.flush()?;
+        let own = self.writer.take_counts();
+        if own.rows_incomplete + own.rows_not_found > 0 {
+            entry.note(Defect::MissedChange, offset);
+        }
+        counts.add(&own);
+        counts.converted += std::mem::take(&mut self.converted);
+        Ok(())
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        entry: &mut Entry,
+        next_offset: i64,
+        newest_timestamp: i64,
+    ) -> Result<()> {
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.next_offset = next_offset;
+        checkpoint.newest_timestamp = newest_timestamp;
+        checkpoint.commits += 1;
+        checkpoint.defects.clone_from(&entry.defects);
+        self.writer.commit(checkpoint.properties()?)?;
+        entry.commits = checkpoint.commits;
+        self.is_changed = false;
+        Ok(())
+    }
+}
