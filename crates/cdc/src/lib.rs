@@ -45,6 +45,7 @@ pub mod decode;
 pub mod encode;
 pub mod filter;
 pub mod route;
+pub mod rules;
 pub mod schema;
 pub mod settings;
 pub mod skip;

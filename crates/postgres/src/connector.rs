@@ -11,7 +11,7 @@ use highwater_connector::{
 };
 
 use crate::catalog::Catalog;
-use crate::monitor::doctor;
+use crate::monitor::{doctor, old_values};
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
 use crate::preflight::drop_slot;
@@ -159,6 +159,9 @@ impl SourceConnector for PostgresConnector {
         offset: Option<&SourceOffset>,
         topics: &dyn SideTopics,
     ) -> Result<Option<serde_json::Value>, ConnectorError> {
+        if name == highwater_cdc::rules::OLD_VALUES_REPORT {
+            return old_values::report(&Settings::new(config)?).await.map(Some);
+        }
         if name != "snapshot" {
             return Ok(None);
         }

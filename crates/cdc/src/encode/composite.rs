@@ -70,7 +70,7 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 
 /// Parses the first quoted or unquoted element of `text`, and returns it with the remaining text.
 /// An unquoted `NULL` is returned as `None`.
-fn item(text: &str) -> Option<(Option<Cow<'_, str>>, &str)> {
+pub(crate) fn item(text: &str) -> Option<(Option<Cow<'_, str>>, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let (bare, rest) = text.split_at(text.find(',').unwrap_or(text.len()));
         // A brace starts a second dimension.

@@ -5,14 +5,14 @@
 //! builds Connect values for transforms and converters. Both take every cell through `datum`, and
 //! a property test keeps them equal.
 
-mod composite;
+pub(crate) mod composite;
 mod connect_schema;
 mod datum;
 mod gap;
 mod interval;
 mod json;
 mod modes;
-mod temporal;
+pub(crate) mod temporal;
 mod values;
 
 use highwater_connector::ColumnStates;

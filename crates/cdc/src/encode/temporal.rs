@@ -1,7 +1,7 @@
 //! Parses SQL dates and times, and formats them as the ISO 8601 text that Debezium writes.
 
 /// The number of microseconds in a day.
-pub(super) const DAY: i128 = 86_400_000_000;
+pub(crate) const DAY: i128 = 86_400_000_000;
 
 /// The number that Debezium writes for the timestamp `infinity`. It is the JDBC driver's
 /// `PGStatement.DATE_POSITIVE_INFINITY`, read as microseconds.
@@ -24,7 +24,7 @@ pub(super) fn timestamp(text: &str) -> Option<i128> {
 
 /// Parses a date such as `2024-02-29` or `0044-03-15 BC` into days since 1970. Returns `None` for
 /// the infinities.
-pub(super) fn date(text: &str) -> Option<i128> {
+pub(crate) fn date(text: &str) -> Option<i128> {
     let (text, bc) = text.strip_suffix(" BC").map_or((text, false), |rest| (rest, true));
     let mut fields = text.splitn(3, '-').map(str::parse::<i128>);
     let mut next = || fields.next()?.ok();
@@ -50,7 +50,7 @@ pub(super) fn seconds(text: &str) -> Option<i128> {
 }
 
 /// Returns the nanoseconds after the last whole microsecond: 780 for `13:14:15.12345678`.
-pub(super) fn nanos(text: &str) -> i128 {
+pub(crate) fn nanos(text: &str) -> i128 {
     let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
     let digits = fraction.bytes().take_while(u8::is_ascii_digit).skip(6).chain([b'0'; 3]);
     digits.take(3).fold(0, |nanos, digit| nanos * 10 + i128::from(digit - b'0'))
@@ -58,7 +58,7 @@ pub(super) fn nanos(text: &str) -> i128 {
 
 /// Parses a time such as `10:00:00+05:30` into the time of day and the UTC offset, both in
 /// microseconds. The default offset is 0.
-pub(super) fn zoned_time(text: &str) -> Option<(i128, i128)> {
+pub(crate) fn zoned_time(text: &str) -> Option<(i128, i128)> {
     let Some(at) = text.find(['+', '-']) else { return Some((time(text)?, 0)) };
     let (clock, zone) = text.split_at(at);
     let (sign, zone) = zone.split_at(1);

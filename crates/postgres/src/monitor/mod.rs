@@ -4,6 +4,7 @@
 //! Each check opens its own connection and closes it afterwards.
 
 pub(crate) mod doctor;
+pub(crate) mod old_values;
 pub(crate) mod survey;
 
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use highwater_cdc::rules::fields::Problem;
 use serde_json::{Value, json};
 
 use super::{asyncapi, status, yaml};
@@ -15,7 +16,6 @@ use crate::api_error::ApiError;
 use crate::registry::Stream;
 use crate::registry::{store, unmatched, validate_topic};
 use crate::resource::edits::EDITABLE;
-use crate::resource::fields::Problem;
 use crate::resource::{BASE, Resource, is_stream_name, merge};
 use crate::service::Service;
 use crate::session::upgrade;

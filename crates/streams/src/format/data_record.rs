@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::rules::Aliases;
 use highwater_connector::{Column, TableDescription};
 use jiff::Timestamp;
 use serde_json::value::RawValue;
@@ -12,7 +13,6 @@ use super::json_writer::{ObjectWriter, write_json, write_quoted, write_text};
 use super::redaction::Redaction;
 use crate::resource::encoding::{Encoding, Model};
 use crate::resource::metafields::Meta;
-use crate::source::lineage::Aliases;
 use crate::time;
 
 /// Substrings that mark a database column type as having values of unbounded size, such as `lob` in
@@ -205,7 +205,8 @@ impl DataRecord<'_> {
         record.optional(Some("ddl_inferred"), envelope.ddl_inferred.then_some(&true));
         // A stream from release 0.2.0 may have a static field of this name.
         let is_taken = self.encoding.static_fields.iter().any(|(name, _)| name == SCHEMA_CHANGE);
-        let Some(json) = self.redaction.schema_change(self.change).filter(|_| !is_taken) else {
+        let Some(json) = self.redaction.masks.schema_change(self.change).filter(|_| !is_taken)
+        else {
             return;
         };
         if self.longest.is_some_and(|longest| json.len() as u64 > longest) {
@@ -300,7 +301,8 @@ impl DataRecord<'_> {
         omissions: &mut Omissions,
     ) -> Option<usize> {
         let cut = || self.cut(value, self.encoding.max_lob_size).filter(|_| self.is_large(column));
-        if let Some(mask) = self.redaction.mask(self.change.qualified_table(), self.aliases, column)
+        if let Some(mask) =
+            self.redaction.masks.find(self.change.qualified_table(), self.aliases, column)
         {
             omissions.get_or_insert_default().masked.insert(column.to_owned());
             out.value(name, &mask.apply(value));

@@ -5,11 +5,8 @@ use std::sync::Arc;
 
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::schema::SchemaAction;
+use highwater_cdc::rules::{Aliases, Masks};
 use highwater_connector::TableDescription;
-
-use crate::resource::masks::Mask;
-use crate::source::lineage::Aliases;
 
 /// The read permissions (grants) and column masks that apply to a connection. The default value
 /// hides nothing.
@@ -17,7 +14,7 @@ use crate::source::lineage::Aliases;
 pub(crate) struct Redaction {
     /// The client's readable tables and columns, or `None` if no grant is needed.
     pub(crate) sight: Option<Sight>,
-    pub(crate) masks: Vec<Mask>,
+    pub(crate) masks: Masks,
 }
 
 impl Redaction {
@@ -33,25 +30,13 @@ impl Redaction {
     /// Returns true if any column of the table might be withheld or masked.
     pub(super) fn covers(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
         self.sight.as_ref().is_some_and(|sight| !sight.has_table(table.unwrap_or_default()))
-            || self.masks.iter().any(|mask| mask.covers_table(table, aliases))
+            || self.masks.cover_table(table, aliases)
     }
 
     pub(super) fn withholds(&self, table: Option<&str>, column: &str) -> bool {
         self.sight
             .as_ref()
             .is_some_and(|sight| !sight.has_column(table.unwrap_or_default(), column))
-    }
-
-    /// Returns the mask that hides a column's values, if any. If several masks match, returns the
-    /// one that leaves the fewest characters visible.
-    pub(super) fn mask(
-        &self,
-        table: Option<&str>,
-        aliases: Option<&Aliases>,
-        column: &str,
-    ) -> Option<&Mask> {
-        let masks = self.masks.iter().filter(|mask| mask.covers(table, aliases, column));
-        masks.min_by_key(|mask| mask.keep_last)
     }
 
     /// Returns the table description to send to the client. Masked columns get the type `string`,
@@ -63,25 +48,10 @@ impl Redaction {
     ) -> Arc<TableDescription> {
         let mut shown = table.clone();
         for (at, column) in table.columns.iter().enumerate() {
-            if self.mask(Some(&table.table), aliases, &column.name).is_some() {
+            if self.masks.find(Some(&table.table), aliases, &column.name).is_some() {
                 "string".clone_into(&mut Arc::make_mut(&mut shown).columns[at].json_type);
             }
         }
         shown
-    }
-
-    /// Returns the JSON of a DDL record's schema change, as this client may see it. If the stream
-    /// masks columns, the bounds of table partitions are omitted, because they are column values.
-    pub(super) fn schema_change(&self, change: &ChangeEvent<'_>) -> Option<String> {
-        if self.masks.is_empty() {
-            return change.envelope.schema_change.map(|json| json.get().to_owned());
-        }
-        let mut shown = change.schema_change().ok()??;
-        let left = shown.actions.iter_mut().filter_map(|action| match action {
-            SchemaAction::PartitionDetached { parents } => Some(parents),
-            _ => None,
-        });
-        left.flatten().chain(&mut shown.parents).for_each(|parent| parent.bounds = None);
-        serde_json::to_string(&shown).ok()
     }
 }

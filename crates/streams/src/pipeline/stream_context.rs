@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, DedupState};
+use highwater_cdc::rules::{Aliases, Rules};
 use highwater_kafka::{KafkaError, ReadRecord, TopicDescription};
 use serde_json::Value;
 use uuid::Uuid;
@@ -16,9 +17,7 @@ use crate::position::fingerprint::Fingerprint;
 use crate::position::token::{RecordPosition, Sealer};
 use crate::resource::contract::ContractHash;
 use crate::resource::encoding::Encoding;
-use crate::resource::rules::Rules;
 use crate::resource::{BASE, Resource};
-use crate::source::lineage::Aliases;
 use crate::source::log::{TopicPartition, decode};
 
 /// The settings that determine the content of a connection's records and of their resume tokens.

@@ -6,13 +6,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::{Aliases, TOMBSTONES, version_of};
 use highwater_connector::TableKey;
 use highwater_kafka::KafkaError;
 use parking_lot::RwLock;
 use tokio::sync::Mutex;
 
-use crate::source::lineage::Aliases;
 use crate::source::log::{Log, TopicPartition, server_of};
 use crate::source::schema_cache::{SchemaCache, SchemaTopic};
 
@@ -58,22 +58,6 @@ pub(crate) struct TableAliases {
 impl fmt::Debug for TableAliases {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TableAliases").field("source", &self.source).finish_non_exhaustive()
-    }
-}
-
-/// The cache key that is used instead of a table name for tombstone records, because a tombstone
-/// may not name its table.
-const TOMBSTONES: &str = "";
-
-/// Returns the table name and version under which the former names of a record's table and columns
-/// are cached. Returns `None` for a DDL record.
-fn version_of<'a>(change: &'a ChangeEvent<'_>) -> Option<(&'a str, u32)> {
-    match change.operation {
-        // A tombstone may be the first record of a version that renamed a key column.
-        Operation::Tombstone => Some((TOMBSTONES, change.hw.table_version.unwrap_or_default())),
-        // A DDL record may precede its description.
-        Operation::Ddl => None,
-        _ => change.qualified_table().zip(change.hw.table_version),
     }
 }
 

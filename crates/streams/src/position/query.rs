@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use highwater_cdc::rules::fields::choose;
 use jiff::Timestamp;
 
 use super::token::LONGEST;
 use crate::api_error::ApiError;
-use crate::resource::fields::choose;
 use crate::resource::qos::{OnGone, QualityOfService};
 
 /// The starting point of a connection.

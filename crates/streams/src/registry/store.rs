@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_cdc::rules::fields::Problem;
 use highwater_kafka::{Fetched, KafkaError, NewTopic, ReadRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -12,7 +13,6 @@ use super::Stream;
 use crate::api_error::ApiError;
 use crate::error::StreamsError;
 use crate::resource::Resource;
-use crate::resource::fields::Problem;
 use crate::source::log::{Log, TopicPartition};
 
 /// Format version of a stream definition in the state topic.

@@ -6,7 +6,6 @@
 use highwater_kafka::KafkaError;
 
 use crate::resource::Resource;
-use crate::resource::masks::SO_FAR;
 use crate::source::log::{Log, server_of};
 use crate::source::schema_cache::SchemaCache;
 
@@ -37,7 +36,6 @@ async fn find(
         return Ok(Vec::new());
     }
     let tables = schema_topic.all().await?;
-    let masks = resource.masks.iter().filter_map(|mask| mask.unmatched(&tables));
-    let rules = resource.rules.unmatched(&tables).into_iter();
-    Ok(masks.chain(rules.map(|warning| format!("{warning} {SO_FAR}"))).collect())
+    let found = highwater_cdc::rules::warnings(&resource.rules, &resource.masks, &tables);
+    Ok(found.into_iter().map(|warning| warning.what).collect())
 }

@@ -1,10 +1,9 @@
 //! The `asyncApi` attribute: an operator's edits to a stream's AsyncAPI document.
 
 use axum::http::uri::Authority;
+use highwater_cdc::rules::fields::Fields;
 use serde::Serialize;
 use serde_json::Value;
-
-use super::fields::Fields;
 
 /// The AsyncAPI members that an operator may edit, for example to point clients at a proxy. Each
 /// entry pairs a member name with the JSON pointer of its parent object.

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
+use highwater_cdc::rules::fields::Fields;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::fields::Fields;
 use super::metafields::{Meta, MetaFields};
 
 /// The JSON member names in data records that cannot be changed by configuration.

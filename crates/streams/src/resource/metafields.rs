@@ -1,9 +1,8 @@
 //! The metadata fields of records, and their names.
 
+use highwater_cdc::rules::fields::Fields;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
-
-use super::fields::Fields;
 
 /// A metadata field that a record can have, such as its operation type or commit time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

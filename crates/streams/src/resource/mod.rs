@@ -5,12 +5,11 @@
 pub(crate) mod contract;
 pub(crate) mod edits;
 pub(crate) mod encoding;
-pub(crate) mod fields;
-pub(crate) mod masks;
 pub(crate) mod metafields;
 pub(crate) mod qos;
-pub(crate) mod rules;
 
+use highwater_cdc::rules::fields::{Fields, Problem};
+use highwater_cdc::rules::{Masks, Rules};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -18,10 +17,7 @@ use crate::source::log::TopicPartition;
 use contract::ContractHash;
 use edits::Edits;
 use encoding::Encoding;
-use fields::{Fields, Problem};
-use masks::Mask;
 use qos::QualityOfService;
-use rules::Rules;
 
 /// The URL path of the stream resources.
 pub(crate) const BASE: &str = "/services/v2/stream";
@@ -51,8 +47,8 @@ pub(crate) struct Resource {
     /// True if a reader receives only the tables and columns that it has been granted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) require_grants: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) masks: Vec<Mask>,
+    #[serde(skip_serializing_if = "Masks::is_empty")]
+    pub(crate) masks: Masks,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) async_api: Option<Edits>,
     encoding: EncodingAttribute,
@@ -106,7 +102,7 @@ impl Resource {
             cloud_events_format: fields.flag("cloudEventFormat", cloud_events),
             rules: Rules::parse(&mut fields),
             require_grants: fields.flag("requireGrants", false),
-            masks: fields.objects("masks", Mask::parse),
+            masks: Masks::parse(&mut fields),
             async_api: fields.nested("asyncApi", Edits::parse),
             encoding: EncodingAttribute { json: Encoding::parse(&mut fields) },
         };

@@ -1,9 +1,8 @@
 //! Quality of service settings. They control whether a client receives duplicates, and what happens
 //! if records were deleted before the client read them.
 
+use highwater_cdc::rules::fields::Choices;
 use serde::Serialize;
-
-use super::fields::Choices;
 
 /// The delivery guarantee of a connection, which controls the handling of duplicates and gaps.
 /// Later variants are stricter.

@@ -5,7 +5,6 @@
 
 pub(crate) mod cursor;
 pub(crate) mod kafka_log;
-pub(crate) mod lineage;
 pub(crate) mod log;
 pub(crate) mod overlap;
 pub(crate) mod schema_cache;

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use highwater_cdc::rules::{Aliases, DescribedTable, Lineage};
 use highwater_cdc::schema::topic;
 use highwater_connector::{TableDescription, TableKey, schema_topic};
 use highwater_kafka::{KafkaError, ReadRecord};
@@ -16,7 +17,6 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::lineage::{Aliases, DescribedTable, Lineage};
 use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
 
 /// The interval at which the schema topic is polled while a required table description is missing.

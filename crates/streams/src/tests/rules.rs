@@ -18,7 +18,7 @@ const CHANGES: [(&str, &str); 7] = [
     ("ddl", r#""op":"ddl","ddl":"ALTER""#),
 ];
 
-fn parse(rules: &Value) -> Result<Resource, Vec<crate::resource::fields::Problem>> {
+fn parse(rules: &Value) -> Result<Resource, Vec<highwater_cdc::rules::fields::Problem>> {
     Resource::parse(&json!({"source": {"trail": TRAIL}, "rules": rules}))
 }
 

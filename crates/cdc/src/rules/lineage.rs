@@ -13,29 +13,61 @@ use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription, TableKey};
 
+use crate::decode::{ChangeEvent, Operation};
+
+/// The cache key that is used instead of a table name for tombstone records, because a tombstone
+/// may not name its table.
+pub const TOMBSTONES: &str = "";
+
+/// Returns the table name and version under which the former names of a record's table and columns
+/// are cached. Returns `None` for a DDL record.
+pub fn version_of<'a>(change: &'a ChangeEvent<'_>) -> Option<(&'a str, u32)> {
+    match change.operation {
+        // A tombstone may be the first record of a version that renamed a key column.
+        Operation::Tombstone => Some((TOMBSTONES, change.hw.table_version.unwrap_or_default())),
+        // A DDL record may precede its description.
+        Operation::Ddl => None,
+        _ => change.qualified_table().zip(change.hw.table_version),
+    }
+}
+
 type Names = BTreeSet<String>;
 
 /// The other names of one table version and its columns, such as names before a rename. A data
 /// stream's masks and filter rules match these names too.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Aliases {
+pub struct Aliases {
     /// The names of the partitioned tables of which this table is a partition, directly or
     /// indirectly.
-    pub(crate) parents: Vec<String>,
+    pub parents: Vec<String>,
     /// The names that the table and its partitioned parent tables have had, up to this table
     /// version.
-    pub(crate) former_tables: Names,
+    pub former_tables: Names,
     /// Maps each former column name to that column's current name. A former name is omitted if a
     /// column of the table currently uses it.
-    pub(crate) renamed: BTreeMap<String, String>,
+    pub renamed: BTreeMap<String, String>,
     /// Every earlier and later name of the table and of its partitioned parents. Column masks are
     /// matched against these names.
-    pub(crate) tables: Names,
+    pub tables: Names,
     /// Maps each column's name to the names that the column had or may have had in other table
     /// versions.
     ///
     /// Masks match these names too, so a renamed column stays masked.
-    pub(crate) columns: BTreeMap<String, Names>,
+    pub columns: BTreeMap<String, Names>,
+    /// The description of the table version. `None` for the merged aliases of all tables.
+    pub description: Option<Arc<TableDescription>>,
+}
+
+impl Aliases {
+    /// Returns this version's name for the column that a rule calls `column`.
+    pub(super) fn current_name<'a>(&'a self, column: &'a str) -> &'a str {
+        self.renamed.get(column).map_or(column, String::as_str)
+    }
+
+    /// Returns the column that has this name in this version.
+    pub fn column(&self, name: &str) -> Option<&Column> {
+        self.description.as_ref()?.columns.iter().find(|column| column.name == name)
+    }
 }
 
 /// The names that one column had before.
@@ -81,7 +113,7 @@ enum Relation {
 
 /// The table descriptions in one schema topic, each with the former names of its table and columns.
 #[derive(Default)]
-pub(crate) struct Lineage {
+pub struct Lineage {
     versions: HashMap<TableKey, Arc<Version>>,
     newest_by_id: HashMap<String, Arc<Version>>,
     newest_by_name: HashMap<String, Arc<Version>>,
@@ -99,7 +131,7 @@ pub(crate) struct Lineage {
 impl Lineage {
     /// Adds the next table description from the schema topic, and derives the former names of its
     /// table and columns.
-    pub(crate) fn add(&mut self, description: Arc<TableDescription>) {
+    pub fn add(&mut self, description: Arc<TableDescription>) {
         let (name, identity) = (description.table.clone(), description.identity.clone());
         for parent in &identity.parents {
             if let Some(id) = &parent.id {
@@ -151,16 +183,17 @@ impl Lineage {
 
     /// Forgets a table description that was deleted from the schema topic. Later versions of the
     /// table keep the former names that they copied from that description.
-    pub(crate) fn remove(&mut self, key: &TableKey) {
+    pub fn remove(&mut self, key: &TableKey) {
         self.versions.remove(key);
     }
 
-    pub(crate) fn description(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
+    /// Returns the description of a table version.
+    pub fn description(&self, key: &TableKey) -> Option<Arc<TableDescription>> {
         self.versions.get(key).map(|version| version.description.clone())
     }
 
     /// Returns every table description, each with the other names of its table and columns.
-    pub(crate) fn all(&self) -> Vec<DescribedTable> {
+    pub fn all(&self) -> Vec<DescribedTable> {
         let described = |version: &Arc<Version>| DescribedTable {
             description: version.description.clone(),
             aliases: self.aliases_of(version),
@@ -170,13 +203,13 @@ impl Lineage {
 
     /// Returns the other names of a table version and its columns, such as names before a rename.
     /// Returns `None` if the version has no description.
-    pub(crate) fn aliases(&self, key: &TableKey) -> Option<Aliases> {
+    pub fn aliases(&self, key: &TableKey) -> Option<Aliases> {
         self.versions.get(key).map(|version| self.aliases_of(version))
     }
 
     /// Returns the other names of all tables and their key columns, merged into one value. Used to
     /// mask the key of a tombstone, which may not name its table.
-    pub(crate) fn merged_aliases(&self) -> Aliases {
+    pub fn merged_aliases(&self) -> Aliases {
         let mut merged = Aliases::default();
         for DescribedTable { description, aliases } in self.all() {
             if aliases.tables.len() > 1 {
@@ -197,6 +230,7 @@ impl Lineage {
         let parents = description.identity.parents.iter().map(|parent| parent.table.clone());
         let mut aliases = Aliases {
             parents: parents.collect(),
+            description: Some(description.clone()),
             former_tables: version.tables.clone(),
             tables: self.parent_aliases(description).chain(version.tables.clone()).collect(),
             ..Aliases::default()
@@ -245,9 +279,11 @@ impl Lineage {
 
 /// The description of one table version, with the other names of the table and its columns, such as
 /// names before a rename.
-pub(crate) struct DescribedTable {
-    pub(crate) description: Arc<TableDescription>,
-    pub(crate) aliases: Aliases,
+pub struct DescribedTable {
+    /// The table version.
+    pub description: Arc<TableDescription>,
+    /// Its other names.
+    pub aliases: Aliases,
 }
 
 impl Version {

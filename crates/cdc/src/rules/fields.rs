@@ -5,38 +5,51 @@ use std::ops::RangeInclusive;
 use serde_json::{Map, Value};
 
 /// Maximum number of items in a list.
-pub(crate) const MAX_LIST_ITEMS: usize = 1_024;
+pub const MAX_LIST_ITEMS: usize = 1_024;
 
 /// Returns the items of a JSON array, or None if it is not an array, is empty or is too long.
-pub(crate) fn list(value: &Value) -> Option<&Vec<Value>> {
+pub fn list(value: &Value) -> Option<&Vec<Value>> {
     value.as_array().filter(|items| (1..=MAX_LIST_ITEMS).contains(&items.len()))
 }
 
 /// The accepted names of an enumeration, with their values.
-pub(crate) type Choices<T> = &'static [(&'static str, T)];
+pub type Choices<T> = &'static [(&'static str, T)];
 
 /// Returns the value that `choices` pairs with the name `text`. If there is none, the error lists
 /// the accepted names.
-pub(crate) fn choose<T: Copy>(choices: Choices<T>, text: &str) -> Result<T, String> {
+pub fn choose<T: Copy>(choices: Choices<T>, text: &str) -> Result<T, String> {
     let found =
         choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, value)| *value);
     found.ok_or_else(|| choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
 }
 
+/// Parses the value of the single attribute `name`. The error lists all problems.
+pub(super) fn parse_attribute<T>(
+    name: &str,
+    value: &Value,
+    parse: fn(&mut Fields<'_>) -> T,
+) -> Result<T, String> {
+    let object = serde_json::json!({name: value});
+    let mut fields = Fields::of("", &object);
+    let parsed = parse(&mut fields);
+    let problems = fields.finish();
+    if problems.is_empty() { Ok(parsed) } else { Err(Problem::summary(&problems)) }
+}
+
 /// A validation error in a configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Problem {
+pub struct Problem {
     /// Path of the attribute, such as `encoding.json.model`.
-    pub(crate) attribute: String,
+    pub attribute: String,
     /// A description of the error and of the valid values.
-    pub(crate) message: String,
+    pub message: String,
     /// True if the setting is valid but not implemented yet.
-    pub(crate) later: bool,
+    pub later: bool,
 }
 
 impl Problem {
     /// Joins problems into one message.
-    pub(crate) fn summary(problems: &[Self]) -> String {
+    pub fn summary(problems: &[Self]) -> String {
         let texts = problems.iter().map(|it| format!("{} {}", it.attribute, it.message));
         texts.collect::<Vec<_>>().join("; ")
     }
@@ -45,7 +58,7 @@ impl Problem {
 /// A reader for the attributes of one JSON object in a stream's configuration. It collects
 /// validation errors instead of stopping at the first.
 #[derive(Debug)]
-pub(crate) struct Fields<'a> {
+pub struct Fields<'a> {
     path: String,
     values: Option<&'a Map<String, Value>>,
     known: Vec<&'static str>,
@@ -54,7 +67,7 @@ pub(crate) struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// Starts parsing `value`, and reports a problem if it is not an object.
-    pub(crate) fn of(path: &str, value: &'a Value) -> Self {
+    pub fn of(path: &str, value: &'a Value) -> Self {
         let mut fields = Self {
             path: path.to_owned(),
             values: value.as_object(),
@@ -72,12 +85,17 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns an attribute's value. `null` counts as absent, so it selects the default.
-    pub(crate) fn get(&mut self, name: &'static str) -> Option<&'a Value> {
-        self.known.push(name);
-        self.values?.get(name).filter(|value| !value.is_null())
+    pub fn get(&mut self, name: &'static str) -> Option<&'a Value> {
+        self.get_nullable(name).filter(|value| !value.is_null())
     }
 
-    pub(crate) fn flag(&mut self, name: &'static str, default: bool) -> bool {
+    pub(super) fn get_nullable(&mut self, name: &'static str) -> Option<&'a Value> {
+        self.known.push(name);
+        self.values?.get(name)
+    }
+
+    /// Reads an optional boolean.
+    pub fn flag(&mut self, name: &'static str, default: bool) -> bool {
         match self.get(name) {
             None => default,
             Some(Value::Bool(flag)) => *flag,
@@ -88,17 +106,13 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(super) fn integer(
-        &mut self,
-        name: &'static str,
-        range: RangeInclusive<u64>,
-        default: u64,
-    ) -> u64 {
+    /// Reads an integer within `range`, or returns the default.
+    pub fn integer(&mut self, name: &'static str, range: RangeInclusive<u64>, default: u64) -> u64 {
         self.optional_integer(name, range).unwrap_or(default)
     }
 
     /// Reads an optional integer within `range`.
-    pub(super) fn optional_integer(
+    pub fn optional_integer(
         &mut self,
         name: &'static str,
         range: RangeInclusive<u64>,
@@ -112,11 +126,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads an optional string whose character count is within `length`.
-    pub(crate) fn text(
-        &mut self,
-        name: &'static str,
-        length: RangeInclusive<usize>,
-    ) -> Option<String> {
+    pub fn text(&mut self, name: &'static str, length: RangeInclusive<usize>) -> Option<String> {
         let value = self.get(name)?;
         let text = value.as_str().filter(|text| length.contains(&text.chars().count()));
         if text.is_none() {
@@ -127,27 +137,18 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads an attribute that must be one of the names in `choices`.
-    pub(crate) fn choice<T: Copy>(&mut self, name: &'static str, choices: Choices<T>) -> Option<T> {
+    pub fn choice<T: Copy>(&mut self, name: &'static str, choices: Choices<T>) -> Option<T> {
         let chosen = choose(choices, self.get(name)?.as_str().unwrap_or_default());
         chosen.inspect_err(|names| self.wrong(name, &format!("must be one of {names}"))).ok()
     }
 
     /// Reads an optional attribute that is an object.
-    pub(super) fn nested<T>(
-        &mut self,
-        name: &'static str,
-        parse: fn(&mut Fields<'_>) -> T,
-    ) -> Option<T> {
+    pub fn nested<T>(&mut self, name: &'static str, parse: fn(&mut Fields<'_>) -> T) -> Option<T> {
         self.get(name).map(|value| self.object(name, value, parse))
     }
 
     /// Parses `value` as a nested object and collects its problems.
-    pub(crate) fn object<T>(
-        &mut self,
-        name: &str,
-        value: &Value,
-        parse: fn(&mut Fields<'_>) -> T,
-    ) -> T {
+    pub fn object<T>(&mut self, name: &str, value: &Value, parse: fn(&mut Fields<'_>) -> T) -> T {
         let mut own = Fields::of(&self.path_of(name), value);
         let parsed = parse(&mut own);
         self.problems.extend(own.finish());
@@ -155,11 +156,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads an optional attribute that is a list of objects.
-    pub(super) fn objects<T>(
-        &mut self,
-        name: &'static str,
-        parse: fn(&mut Fields<'_>) -> T,
-    ) -> Vec<T> {
+    pub fn objects<T>(&mut self, name: &'static str, parse: fn(&mut Fields<'_>) -> T) -> Vec<T> {
         let Some(value) = self.get(name) else { return Vec::new() };
         let Some(items) = list(value) else {
             self.wrong(name, &format!("must be a list of 1 to {MAX_LIST_ITEMS} {name}"));
@@ -174,7 +171,7 @@ impl<'a> Fields<'a> {
 
     /// Reports a validation error if the attribute `name` is present with any value other than
     /// `text`.
-    pub(super) fn constant(&mut self, name: &'static str, text: &str) {
+    pub fn constant(&mut self, name: &'static str, text: &str) {
         if self.get(name).is_some_and(|value| value != text) {
             self.wrong(name, &format!("must be {text} or omitted"));
         }
@@ -182,13 +179,14 @@ impl<'a> Fields<'a> {
 
     /// Reports a validation error if an attribute that is not implemented yet has a value other
     /// than its default. This keeps the setting from being silently ignored.
-    pub(crate) fn later(&mut self, name: &'static str, default: &Value, instead: &str) {
+    pub fn later(&mut self, name: &'static str, default: &Value, instead: &str) {
         if self.get(name).is_some_and(|value| value != default) {
             self.not_yet(name, instead);
         }
     }
 
-    pub(crate) fn wrong(&mut self, name: &str, message: &str) {
+    /// Reports a problem of the attribute `name`.
+    pub fn wrong(&mut self, name: &str, message: &str) {
         self.problem(name, message, false);
     }
 
@@ -207,7 +205,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns all problems, including one for each unknown attribute.
-    pub(super) fn finish(mut self) -> Vec<Problem> {
+    pub fn finish(mut self) -> Vec<Problem> {
         let names = self.values.into_iter().flat_map(Map::keys);
         let unknown: Vec<&String> =
             names.filter(|name| !self.known.contains(&name.as_str())).collect();

@@ -1,19 +1,83 @@
-//! The `masks` attribute: columns whose values are hidden from all readers of a stream.
+//! The `masks` attribute: columns whose values are hidden from all readers.
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::Value;
 
-use super::fields::Fields;
-use super::rules::fits;
-use crate::source::lineage::{Aliases, DescribedTable};
+use super::fields::{Fields, parse_attribute};
+use super::lineage::{Aliases, DescribedTable};
+use super::pattern::fits;
+use crate::decode::ChangeEvent;
+use crate::schema::SchemaAction;
 
 /// The closing words of the warning that a column mask or filter rule matches no table or column.
-pub(crate) const SO_FAR: &str = "that the source has delivered so far";
+pub(super) const SO_FAR: &str = "that the source has delivered so far";
 
 /// Maximum number of table names listed in a warning.
 const NAMED: usize = 5;
+
+/// The masks of a stream or webhook.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct Masks(Vec<Mask>);
+
+impl Masks {
+    /// Parses a list of masks.
+    ///
+    /// # Errors
+    /// Returns all problems in one message.
+    pub fn from_json(list: &Value) -> Result<Self, String> {
+        parse_attribute("masks", list, Self::parse)
+    }
+
+    /// Parses the `masks` attribute of a configuration.
+    pub fn parse(fields: &mut Fields<'_>) -> Self {
+        Self(fields.objects("masks", Mask::parse))
+    }
+
+    /// Returns true if there are no masks.
+    #[inline]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if a mask may apply to a column of the table.
+    #[inline]
+    pub fn cover_table(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
+        self.0.iter().any(|mask| mask.covers_table(table, aliases))
+    }
+
+    pub(super) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
+        self.0.iter().filter_map(|mask| mask.unmatched(tables)).collect()
+    }
+
+    /// Returns the mask that hides a column's values, if any. If several masks match, returns the
+    /// one that leaves the fewest characters visible.
+    pub fn find(
+        &self,
+        table: Option<&str>,
+        aliases: Option<&Aliases>,
+        column: &str,
+    ) -> Option<&Mask> {
+        let masks = self.0.iter().filter(|mask| mask.covers(table, aliases, column));
+        masks.min_by_key(|mask| mask.keep_last)
+    }
+
+    /// Returns the JSON of a DDL record's schema change. If there are masks, partition bounds are
+    /// omitted, because they are column values.
+    pub fn schema_change(&self, change: &ChangeEvent<'_>) -> Option<String> {
+        if self.is_empty() {
+            return change.envelope.schema_change.map(|json| json.get().to_owned());
+        }
+        let mut shown = change.schema_change().ok()??;
+        let left = shown.actions.iter_mut().filter_map(|action| match action {
+            SchemaAction::PartitionDetached { parents } => Some(parents),
+            _ => None,
+        });
+        left.flatten().chain(&mut shown.parents).for_each(|parent| parent.bounds = None);
+        serde_json::to_string(&shown).ok()
+    }
+}
 
 /// One entry of a stream's `masks` attribute. Its table and column patterns select the values that
 /// are replaced by `****`.
@@ -22,15 +86,15 @@ const NAMED: usize = 5;
 /// the tokens that clients have saved.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Mask {
+pub struct Mask {
     table: String,
     column: String,
     /// The number of trailing characters that stay visible.
-    pub(crate) keep_last: usize,
+    keep_last: usize,
 }
 
 impl Mask {
-    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
+    fn parse(fields: &mut Fields<'_>) -> Self {
         let column = fields.text("column", 1..=512).unwrap_or_else(|| {
             fields.wrong("column", "must name the column to mask");
             String::new()
@@ -47,18 +111,13 @@ impl Mask {
 
     /// Returns true if the mask's table pattern matches the table's name or another of its names,
     /// such as one before a rename. A record without a table name matches every mask.
-    pub(crate) fn covers_table(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
+    fn covers_table(&self, table: Option<&str>, aliases: Option<&Aliases>) -> bool {
         table_names(table, aliases).any(|table| table.is_none_or(|table| fits(&self.table, table)))
     }
 
     /// Returns true if the mask applies to a column. Alternative names of the column and of its
     /// table, such as names before a rename, are matched too.
-    pub(crate) fn covers(
-        &self,
-        table: Option<&str>,
-        aliases: Option<&Aliases>,
-        column: &str,
-    ) -> bool {
+    fn covers(&self, table: Option<&str>, aliases: Option<&Aliases>, column: &str) -> bool {
         let others = aliases.and_then(|aliases| aliases.columns.get(column)).into_iter().flatten();
         let mut names = std::iter::once(column).chain(others.map(String::as_str));
         self.covers_table(table, aliases)
@@ -79,7 +138,7 @@ impl Mask {
     }
 
     /// Returns a warning if the mask covers no column of these tables.
-    pub(crate) fn unmatched(&self, tables: &[DescribedTable]) -> Option<String> {
+    fn unmatched(&self, tables: &[DescribedTable]) -> Option<String> {
         let covers = |DescribedTable { description, aliases }: &DescribedTable| {
             let name = Some(description.table.as_str());
             description.columns.iter().any(|column| self.covers(name, Some(aliases), &column.name))
@@ -107,7 +166,7 @@ impl Mask {
 
     /// Replaces a JSON value with `****` followed by its last `keep_last` characters. If that would
     /// reveal more than half of the value, returns only `****`. Null stays null.
-    pub(crate) fn apply(&self, json: &str) -> Value {
+    pub fn apply(&self, json: &str) -> Value {
         let text = match serde_json::from_str::<Option<String>>(json) {
             Ok(None) => return Value::Null,
             text => text.ok().flatten().unwrap_or_else(|| json.to_owned()),
@@ -131,12 +190,11 @@ fn table_names<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::trails::orders;
+    use crate::rules::tests::orders;
 
     #[test]
     fn an_unmatched_mask_names_the_tables_that_show_its_column() {
-        let tables =
-            [DescribedTable { description: orders(1).into(), aliases: Aliases::default() }];
+        let tables = [orders("numeric")];
         let warning = |table: &str, column: &str| {
             Mask { table: table.into(), column: column.into(), keep_last: 0 }.unmatched(&tables)
         };

@@ -1,4 +1,4 @@
-//! The `rules` attribute, which selects the records that a stream delivers.
+//! The `rules` attribute, which selects the records that a stream or webhook delivers.
 //!
 //! A record is not delivered if an exclude rule matches it. If there are include rules, at least
 //! one of them must match.
@@ -8,13 +8,15 @@
 
 use std::collections::BTreeMap;
 
-use highwater_cdc::decode::{ChangeEvent, Image, Operation};
-use highwater_cdc::schema::SchemaAction;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::fields::{Fields, MAX_LIST_ITEMS, list};
-use crate::source::lineage::{Aliases, DescribedTable};
+use super::condition::{Condition, Conditions, Match, RowValues};
+use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
+use super::lineage::{Aliases, DescribedTable};
+use super::pattern::fits;
+use crate::decode::{ChangeEvent, Image, Operation};
+use crate::schema::SchemaAction;
 
 const OPERATION_TYPES: [&str; 7] =
     ["DML", "INSERT", "UPDATE", "DELETE", "UPSERT", "TRUNCATE", "DDL"];
@@ -22,7 +24,7 @@ const OPERATION_TYPES: [&str; 7] =
 /// A stream's include and exclude rules. Clients' resume tokens depend on a hash of the serialized
 /// rules.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-pub(crate) struct Rules(Vec<Rule>);
+pub struct Rules(Vec<Rule>);
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
 struct Rule {
@@ -43,42 +45,80 @@ enum Action {
 /// is set. A condition that is a list is met if any item matches.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Filter {
+pub(super) struct Filter {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     object_names: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     operation_types: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     column_values: BTreeMap<String, Vec<Value>>,
-}
-
-/// The result of testing a record against a filter, where missing data can make the result unknown.
-/// The variants are ordered so that `min` acts as a logical AND.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Match {
-    No,
-    Perhaps,
-    Yes,
-}
-
-impl From<bool> for Match {
-    fn from(holds: bool) -> Self {
-        if holds { Self::Yes } else { Self::No }
-    }
+    #[serde(rename = "where", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) conditions: Conditions,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    changed_columns: Vec<String>,
 }
 
 impl Rules {
-    pub(crate) fn parse(fields: &mut Fields<'_>) -> Self {
+    /// Parses a list of rules.
+    ///
+    /// # Errors
+    /// Returns all problems in one message.
+    pub fn from_json(list: &Value) -> Result<Self, String> {
+        parse_attribute("rules", list, Self::parse)
+    }
+
+    /// Parses the `rules` attribute of a configuration.
+    pub fn parse(fields: &mut Fields<'_>) -> Self {
         Self(fields.objects("rules", Rule::parse))
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
+    /// Returns true if there are no rules.
+    pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns true if a rule tests column values.
+    pub fn tests_columns(&self) -> bool {
+        self.0.iter().any(|rule| rule.filter.tests_columns())
+    }
+
+    /// Returns the filters that apply to a table, each with its rule's number.
+    pub(super) fn filters_of<'a>(
+        &'a self,
+        table: &'a str,
+        aliases: &'a Aliases,
+    ) -> impl Iterator<Item = (usize, &'a Filter)> {
+        let filters = (1..).zip(self.0.iter().map(|rule| &rule.filter));
+        filters.filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == Match::Yes)
+    }
+
+    /// Returns the columns of a table that a `where` or `changedColumns` member tests.
+    pub fn compared_columns<'a>(
+        &'a self,
+        table: &'a str,
+        aliases: &'a Aliases,
+    ) -> impl Iterator<Item = &'a str> {
+        let names =
+            self.filters_of(table, aliases).flat_map(|(_, filter)| filter.compared_columns());
+        names.filter_map(|name| Some(aliases.column(aliases.current_name(name))?.name.as_str()))
+    }
+
+    /// Returns true if the rules can let snapshot rows of this table through.
+    pub fn selects_table(&self, table: &str, aliases: Option<&Aliases>) -> bool {
+        let matches = |filter: &Filter| {
+            let row = if filter.tests_columns() { Match::Perhaps } else { Match::Yes };
+            filter.names(Some(table), aliases).min(filter.has_type(Operation::SnapshotRow)).min(row)
+        };
+        let best = |action| {
+            let rules = self.0.iter().filter(|rule| rule.action == action);
+            rules.map(|rule| matches(&rule.filter)).max()
+        };
+        best(Action::Include) != Some(Match::No) && best(Action::Exclude) != Some(Match::Yes)
     }
 
     /// Returns a warning for each table name, column name or operation in a filter rule that
     /// matches nothing in `tables`.
-    pub(crate) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
+    pub(super) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
         let mut warnings = Vec::new();
         for (number, Rule { filter, .. }) in (1..).zip(&self.0) {
             let has_name = |pattern: &str, table: &DescribedTable| {
@@ -99,7 +139,7 @@ impl Rules {
                     .flat_map(|table| &table.description.columns)
                     .any(|column| column.name == **name)
             };
-            let columns = filter.column_values.keys().filter(is_unknown);
+            let columns = filter.columns().filter(is_unknown);
             warnings
                 .extend(columns.map(|name| format!("{name} in rule {number} matches no column")));
             if filter.operation_types == ["UPSERT"] {
@@ -111,7 +151,7 @@ impl Rules {
 
     /// Returns true if the filter rules let a record through. `aliases` contains the other names of
     /// the record's table and columns, such as names before a rename.
-    pub(crate) fn show(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
+    pub fn show(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> bool {
         if self.is_empty() {
             return true;
         }
@@ -175,17 +215,62 @@ impl Filter {
                 &format!("may contain only {}", OPERATION_TYPES.join(", ")),
             );
         }
-        if object_names.is_empty() && operation_types.is_empty() && column_values.is_empty() {
-            fields.wrong("objectNames", "or operationTypes or columnValues must be specified");
+        let conditions = Condition::parse_all(fields);
+        let changed_columns = texts(fields, "changedColumns");
+        let filter =
+            Self { object_names, operation_types, column_values, conditions, changed_columns };
+        if filter.object_names.is_empty()
+            && filter.operation_types.is_empty()
+            && !filter.tests_columns()
+        {
+            fields.wrong(
+                "objectNames",
+                "or operationTypes, columnValues, where or changedColumns must be specified",
+            );
         }
-        Self { object_names, operation_types, column_values }
+        filter
+    }
+
+    fn compared_columns(&self) -> impl Iterator<Item = &String> {
+        self.conditions.keys().chain(&self.changed_columns)
+    }
+
+    pub(super) fn columns(&self) -> impl Iterator<Item = &String> {
+        self.column_values.keys().chain(self.compared_columns())
+    }
+
+    fn tests_columns(&self) -> bool {
+        self.columns().next().is_some()
+    }
+
+    /// Returns the table's columns that the filter can test only if the whole old row is logged.
+    pub(super) fn old_values_needed<'a>(
+        &'a self,
+        aliases: &'a Aliases,
+    ) -> impl Iterator<Item = &'a str> {
+        let has_updates = self.has_type(Operation::Update) == Match::Yes;
+        let has_deletes = self.has_type(Operation::Delete) == Match::Yes;
+        self.columns().filter_map(move |name| {
+            let column = aliases.column(aliases.current_name(name))?;
+            let is_needed = match column.key {
+                true => has_updates && self.column_values.contains_key(name),
+                false => has_updates || has_deletes,
+            };
+            is_needed.then_some(column.name.as_str())
+        })
     }
 
     fn matches(&self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) -> Match {
         // A tombstone's aliases are those of all tables together, which only masks can use.
         let aliases = aliases.filter(|_| change.operation != Operation::Tombstone);
-        let kind =
+        let mut kind =
             self.names(change.qualified_table(), aliases).min(self.has_type(change.operation));
+        if kind != Match::No && self.compared_columns().next().is_some() {
+            let row = RowValues::of(change, aliases);
+            kind = kind
+                .min(row.satisfies(&self.conditions))
+                .min(row.changes_any(&self.changed_columns));
+        }
         if kind == Match::No || self.column_values.is_empty() {
             return kind;
         }
@@ -214,7 +299,7 @@ impl Filter {
         aliases: Option<&'a Aliases>,
     ) -> impl Iterator<Item = &'a str> + use<'a> {
         let parents = aliases.into_iter().flat_map(|aliases| &aliases.parents);
-        let followed = aliases.filter(|_| !self.column_values.is_empty());
+        let followed = aliases.filter(|_| self.tests_columns());
         let former = followed.into_iter().flat_map(|aliases| &aliases.former_tables);
         std::iter::once(table).chain(parents.chain(former).map(String::as_str))
     }
@@ -302,20 +387,6 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// Returns true if the whole name matches the pattern, ignoring case. `*` matches any text.
-pub(crate) fn fits(pattern: &str, name: &str) -> bool {
-    // Use upper case, because the lower case of a Greek sigma depends on the following character.
-    let (pattern, name) = (pattern.to_uppercase(), name.to_uppercase());
-    let mut parts = pattern.split('*');
-    let (Some(head), Some(tail)) = (parts.next(), parts.next_back()) else {
-        return pattern == name;
-    };
-    let middle = name.strip_prefix(head).and_then(|rest| rest.strip_suffix(tail));
-    middle
-        .and_then(|middle| parts.try_fold(middle, |rest, part| Some(rest.split_once(part)?.1)))
-        .is_some()
-}
-
 fn texts(fields: &mut Fields<'_>, name: &'static str) -> Vec<String> {
     let Some(value) = fields.get(name) else { return Vec::new() };
     let texts = list(value)
@@ -347,16 +418,5 @@ mod tests {
         assert_eq!(compare(&true.into(), &"true".into()), Match::Yes);
         assert_eq!(compare(&"10".into(), &1.into()), Match::No);
         assert_eq!(compare(&"null".into(), &Value::Null), Match::No);
-    }
-
-    #[test]
-    fn star_is_the_only_wildcard() {
-        for pattern in ["*", "BILL.*", "bill.invoice", "*.inv*e", "bill.invoice*", "b**e"] {
-            assert!(fits(pattern, "Bill.Invoice"), "{pattern}");
-        }
-        assert!(fits("*ΚΩΔΙΚΟΣ*", "κωδικοσχρηστη"));
-        for pattern in ["", "bill", "*.inv", "bill.invoice*e", "*voice*inv*", "bill.invoic."] {
-            assert!(!fits(pattern, "Bill.Invoice"), "{pattern}");
-        }
     }
 }

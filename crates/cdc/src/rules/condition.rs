@@ -1,0 +1,243 @@
+//! The `where` and `changedColumns` members of a filter.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::comparison::{equal, order};
+use super::fields::{Fields, MAX_LIST_ITEMS, list};
+use super::lineage::Aliases;
+use super::value_type::ValueType;
+use crate::decode::{ChangeEvent, Image, Operation};
+
+/// The result of testing a record against a filter, where missing data can make the result unknown.
+/// The variants are ordered so that `min` acts as a logical AND.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Match {
+    No,
+    Perhaps,
+    Yes,
+}
+
+impl From<bool> for Match {
+    fn from(holds: bool) -> Self {
+        if holds { Self::Yes } else { Self::No }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+enum Operator {
+    Eq,
+    Ne,
+    Lt,
+    Lte,
+    Gt,
+    Gte,
+    In,
+    NotIn,
+    IsNull,
+}
+
+const OPERATORS: [(&str, Operator); 9] = [
+    ("eq", Operator::Eq),
+    ("ne", Operator::Ne),
+    ("lt", Operator::Lt),
+    ("lte", Operator::Lte),
+    ("gt", Operator::Gt),
+    ("gte", Operator::Gte),
+    ("in", Operator::In),
+    ("notIn", Operator::NotIn),
+    ("isNull", Operator::IsNull),
+];
+
+impl Operator {
+    /// Returns the reason that an operand is invalid.
+    fn problem(self, operand: &Value) -> Option<String> {
+        let is_scalar =
+            |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
+        match self {
+            Self::IsNull => (!operand.is_boolean()).then(|| "must be true or false".to_owned()),
+            Self::In | Self::NotIn
+                if list(operand).is_some_and(|set| set.iter().all(is_scalar)) =>
+            {
+                None
+            }
+            Self::In | Self::NotIn => Some(format!(
+                "must be a list of 1 to {MAX_LIST_ITEMS} strings, numbers or booleans"
+            )),
+            _ if is_scalar(operand) => None,
+            _ => {
+                Some("must be a string, number or boolean; to test for NULL, use isNull".to_owned())
+            }
+        }
+    }
+
+    fn test(self, kind: ValueType, value: &Value, operand: &Value) -> Match {
+        let known = |holds: Option<bool>| holds.map_or(Match::Perhaps, Match::from);
+        let ordered = |holds: fn(Ordering) -> bool| known(order(kind, value, operand).map(holds));
+        let equalities = members(operand).iter().map(|member| equal(kind, value, member));
+        match self {
+            Self::IsNull => (*operand == value.is_null()).into(),
+            // As in SQL, NULL satisfies no comparison.
+            _ if value.is_null() => Match::No,
+            Self::Eq | Self::In => equalities.map(known).max().unwrap_or(Match::No),
+            Self::Ne | Self::NotIn => {
+                let differences = equalities.map(|is_equal| is_equal.map(std::ops::Not::not));
+                differences.map(known).min().unwrap_or(Match::Yes)
+            }
+            Self::Lt => ordered(Ordering::is_lt),
+            Self::Lte => ordered(Ordering::is_le),
+            Self::Gt => ordered(Ordering::is_gt),
+            Self::Gte => ordered(Ordering::is_ge),
+        }
+    }
+}
+
+fn members(operand: &Value) -> &[Value] {
+    operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice)
+}
+
+/// The tests on one column, all of which must hold.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub(super) struct Condition(BTreeMap<Operator, Value>);
+
+/// The `where` member: conditions by column name.
+pub(super) type Conditions = BTreeMap<String, Condition>;
+
+impl Condition {
+    /// Parses a filter's `where` member.
+    pub(super) fn parse_all(fields: &mut Fields<'_>) -> Conditions {
+        let Some(value) = fields.get("where") else { return Conditions::new() };
+        let columns = value.as_object().filter(|all| (1..=MAX_LIST_ITEMS).contains(&all.len()));
+        if columns.is_none() {
+            let example = r#"{"total": {"gt": 100}}"#;
+            fields.wrong(
+                "where",
+                &format!("must name 1 to {MAX_LIST_ITEMS} columns, as in {example}"),
+            );
+        }
+        let parse = |(column, tests): (&String, &Value)| {
+            (column.clone(), fields.object(&format!("where.{column}"), tests, Self::parse))
+        };
+        columns.into_iter().flatten().map(parse).collect()
+    }
+
+    fn parse(fields: &mut Fields<'_>) -> Self {
+        let mut tests = BTreeMap::new();
+        for (name, operator) in OPERATORS {
+            let Some(operand) = fields.get_nullable(name) else { continue };
+            if let Some(problem) = operator.problem(operand) {
+                fields.wrong(name, &problem);
+            }
+            tests.insert(operator, operand.clone());
+        }
+        if tests.is_empty() {
+            fields.wrong("eq", "or another operator must be specified");
+        }
+        Self(tests)
+    }
+
+    fn test(&self, kind: ValueType, json: Option<&str>) -> Match {
+        let Some(value) = json.and_then(|json| serde_json::from_str(json).ok()) else {
+            return Match::Perhaps;
+        };
+        let results = self.0.iter().map(|(operator, operand)| operator.test(kind, &value, operand));
+        results.min().unwrap_or(Match::Yes)
+    }
+
+    /// Returns an operand that cannot be compared with values of this type.
+    pub(super) fn incomparable(&self, kind: ValueType) -> Option<&Value> {
+        let sample = Value::from(match kind {
+            ValueType::Boolean => "true",
+            ValueType::Timestamp => "1970-01-01",
+            ValueType::Time => "00:00:00",
+            _ => "0",
+        });
+        self.0.iter().find_map(|(operator, operand)| {
+            let mut members = members(operand).iter();
+            members.find(|member| operator.test(kind, &sample, member) == Match::Perhaps)
+        })
+    }
+}
+
+/// The old and new values of a record's columns, as far as the record proves them.
+pub(super) struct RowValues<'a> {
+    change: &'a ChangeEvent<'a>,
+    aliases: Option<&'a Aliases>,
+    before: Option<Image<'a>>,
+    after: Option<Image<'a>>,
+}
+
+impl<'a> RowValues<'a> {
+    pub(super) fn of(change: &'a ChangeEvent<'a>, aliases: Option<&'a Aliases>) -> Self {
+        let before = change.envelope.before.and_then(Image::parse);
+        Self { change, aliases, before, after: change.envelope.after.and_then(Image::parse) }
+    }
+
+    fn current_name<'n>(&'n self, column: &'n str) -> &'n str {
+        self.aliases.map_or(column, |aliases| aliases.current_name(column))
+    }
+
+    fn is_unchanged(&self, column: &str) -> bool {
+        self.change.states.unchanged.iter().any(|name| name == column)
+    }
+
+    pub(super) fn old_value(&self, column: &str) -> Option<&'a str> {
+        let new = self.after.as_ref().and_then(|after| after.value(column));
+        let Some(before) = &self.before else {
+            // An update that changes the key always has a before image.
+            let is_key = self.aliases?.column(column)?.key;
+            return new.filter(|_| is_key && !self.change.lacks(column));
+        };
+        let old = before.value(column)?;
+        let is_placeholder =
+            self.change.lacks(column) && (!self.is_unchanged(column) || new == Some(old));
+        (!is_placeholder).then_some(old)
+    }
+
+    fn new_value(&self, column: &str) -> Option<&'a str> {
+        if self.is_unchanged(column) {
+            return self.old_value(column);
+        }
+        self.after.as_ref()?.value(column).filter(|_| !self.change.lacks(column))
+    }
+
+    /// Tests the row. An update that moves it into or out of the conditions is an uncertain match.
+    pub(super) fn satisfies(&self, conditions: &Conditions) -> Match {
+        let test = |value: fn(&Self, &str) -> Option<&'a str>| {
+            let results = conditions.iter().map(|(column, condition)| {
+                let name = self.current_name(column);
+                let column = self.aliases.and_then(|aliases| aliases.column(name));
+                let kind =
+                    column.map_or(ValueType::Text, |column| ValueType::of(&column.source_type));
+                condition.test(kind, value(self, name))
+            });
+            results.min().unwrap_or(Match::Yes)
+        };
+        match self.change.operation {
+            Operation::Update => match (test(Self::old_value), test(Self::new_value)) {
+                (old, new) if old == new => new,
+                _ => Match::Perhaps,
+            },
+            Operation::Delete | Operation::Tombstone => test(Self::old_value),
+            _ => test(Self::new_value),
+        }
+    }
+
+    /// Tests whether an update changed one of these columns. Other records are uncertain matches.
+    pub(super) fn changes_any(&self, columns: &[String]) -> Match {
+        let changes = |column: &String| {
+            let column = self.current_name(column);
+            match (self.old_value(column), self.new_value(column)) {
+                _ if self.change.operation != Operation::Update => Match::Perhaps,
+                _ if self.is_unchanged(column) => Match::No,
+                (Some(old), Some(new)) => (old != new).into(),
+                _ => Match::Perhaps,
+            }
+        };
+        columns.iter().map(changes).max().unwrap_or(Match::Yes)
+    }
+}

@@ -1,0 +1,26 @@
+//! The rules, masks and value encoding that data streams and webhooks share. Nothing here does I/O.
+//!
+//! [`Rules`] select records, [`Masks`] hide values, and [`typed_value`] converts them. Each takes
+//! the [`Aliases`] of the record's table version, which a [`Lineage`] derives from the schema topic,
+//! so that renames and partitions are followed. [`warnings`] checks a configuration.
+
+mod comparison;
+mod condition;
+pub mod fields;
+mod filter;
+mod lineage;
+mod masks;
+mod pattern;
+mod row_format;
+#[cfg(test)]
+mod tests;
+mod typed;
+mod value_type;
+mod warning;
+
+pub use filter::Rules;
+pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
+pub use masks::{Mask, Masks};
+pub use row_format::RowFormat;
+pub use typed::{ANY_JSON, typed_json_type, typed_value};
+pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};

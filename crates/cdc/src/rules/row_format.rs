@@ -1,0 +1,41 @@
+//! Applies masks and typed values to a whole row.
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::lineage::Aliases;
+use super::masks::Masks;
+use crate::decode::Image;
+
+/// The settings with which the rows and keys of one table version are rewritten.
+#[derive(Clone, Copy, Debug)]
+pub struct RowFormat<'a> {
+    /// The masks to apply.
+    pub masks: &'a Masks,
+    /// Whether values are converted with [`typed_value`](super::typed_value).
+    pub typed_values: bool,
+    /// The table's qualified name, if the record has one.
+    pub table: Option<&'a str>,
+    /// The other names and the description of the table version.
+    pub aliases: Option<&'a Aliases>,
+}
+
+impl RowFormat<'_> {
+    /// Rewrites a row image or key. A value that is not an object becomes an empty object.
+    pub fn write(&self, row: &RawValue) -> String {
+        let columns = Image::parse(row).into_iter().flat_map(|image| image.0);
+        let members = columns.map(|(column, json)| {
+            let value = self.value(&column, json);
+            format!("{}:{}", Value::from(column), value.as_deref().unwrap_or(json))
+        });
+        format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+    }
+
+    fn value(&self, column: &str, json: &str) -> Option<String> {
+        if let Some(mask) = self.masks.find(self.table, self.aliases, column) {
+            return Some(mask.apply(json).to_string());
+        }
+        let column = self.aliases.filter(|_| self.typed_values)?.column(column)?;
+        super::typed_value(&column.source_type, json)
+    }
+}

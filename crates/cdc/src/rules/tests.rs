@@ -1,0 +1,183 @@
+//! Tests of conditions, typed values and warnings.
+
+use highwater_connector::{Column, Generation, HW_HEADER, Hw, TableDescription};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::value_type::ValueType;
+use super::*;
+use crate::decode::ChangeEvent;
+
+/// Returns a table with the key `id` and a column `total` of this type.
+pub(super) fn orders(source_type: &str) -> DescribedTable {
+    let column = |name: &str, source_type: &str| Column {
+        name: name.into(),
+        source_type: source_type.into(),
+        key: name == "id",
+        ..Column::default()
+    };
+    let columns = vec![column("id", "bigint"), column("total", source_type)];
+    let mut lineage = Lineage::default();
+    lineage.add(
+        TableDescription { table: "public.orders".into(), columns, ..Default::default() }.into(),
+    );
+    lineage.all().remove(0)
+}
+
+fn rule(action: &str, filter: &Value) -> Rules {
+    Rules::from_json(&json!([{"action": action, "filter": filter}])).unwrap()
+}
+
+/// Returns whether a filter matches a record, or `None` if it cannot decide.
+fn decide(filter: &Value, source_type: &str, mut envelope: Value) -> Option<bool> {
+    envelope["source"] = json!({"schema": "public", "table": "orders"});
+    let hw = Hw {
+        generation: Generation::from_bits(1),
+        lane: None,
+        position: "1".into(),
+        index: 0,
+        part: 0,
+        commit_time_us: None,
+        table_version: None,
+        xid: None,
+        count: None,
+        repeats_from_us: None,
+    };
+    let (value, headers) = (envelope.to_string(), [(HW_HEADER.to_owned(), hw.encode().into())]);
+    let mut change = ChangeEvent::decode(0, None, Some(value.as_bytes()), &headers).unwrap();
+    change.states.unchanged.extend(envelope["unchanged"].as_str().map(str::to_owned));
+    let aliases = orders(source_type).aliases;
+    let shows = |action| rule(action, filter).show(&change, Some(&aliases));
+    (shows("include") != shows("exclude")).then(|| shows("include"))
+}
+
+#[test]
+fn comparisons_are_exact_and_follow_the_column_type() {
+    let cases = json!([
+        ["bigint", 9_007_199_254_740_993_i64, {"gt": 9_007_199_254_740_992_i64}, true],
+        ["numeric", "0.10000000000000000000001", {"gt": 0.1, "lt": "1e0"}, true],
+        ["numeric(4,2)", "9.00", {"lt": "10", "in": [1, 9]}, true],
+        ["numeric", "NaN", {"gt": "Infinity"}, true],
+        ["money", "-$1,234.50", {"eq": -1234.5}, true],
+        ["text", "9", {"lt": "10"}, false],
+        ["text", "eu", {"notIn": ["us", "eu"]}, false],
+        ["character(4)", "eu  ", {"eq": "eu"}, true],
+        ["text", null, {"ne": "eu"}, false],
+        ["text", null, {"isNull": true}, true],
+        ["boolean", true, {"ne": false, "isNull": false}, true],
+        ["timestamp with time zone", "2024-02-29 23:00:00+00", {"eq": "2024-03-01T01:00:00+02:00"}, true],
+        ["datetime2(7)", "2024-02-29 00:00:00.0000001", {"lte": "2024-02-29"}, false],
+        ["date", "2044-03-15 BC", {"gte": "1970-01-01T00:00:00Z"}, false],
+        ["time", "-100:00:00", {"lt": "-99:00:00"}, true],
+        ["interval", "10 days", {"lt": "9 days"}, null],
+        ["date", "2024-02-29", {"lt": "tomorrow"}, null],
+    ]);
+    for case in cases.as_array().unwrap() {
+        let insert = json!({"op": "c", "after": {"total": case[1]}});
+        let filter = json!({"where": {"total": case[2]}});
+        let source_type = case[0].as_str().unwrap();
+        assert_eq!(decide(&filter, source_type, insert), case[3].as_bool(), "{case}");
+        let found = warnings(&rule("include", &filter), &Masks::default(), &[orders(source_type)]);
+        assert_eq!(found.len(), usize::from(case[3].is_null()), "{case}");
+    }
+}
+
+#[test]
+fn updates_are_decided_only_by_values_that_the_record_proves() {
+    let large = json!({"where": {"total": {"gt": 5}}});
+    let changed = json!({"changedColumns": ["id", "total"]});
+    let row = |total: u8| json!({"id": 1, "total": total});
+    let toasted = json!({"op": "u", "before": row(1), "after": {"id": 1}, "unchanged": "total"});
+    for (record, is_large, is_changed) in [
+        (json!({"op": "u", "before": row(1), "after": row(2)}), Some(false), Some(true)),
+        (json!({"op": "u", "before": row(9), "after": row(9)}), Some(true), Some(false)),
+        (json!({"op": "u", "before": row(9), "after": row(1)}), None, Some(true)),
+        (json!({"op": "u", "after": row(1)}), None, None),
+        (toasted, Some(false), Some(false)),
+        (json!({"op": "d", "before": row(1)}), Some(false), None),
+        (json!({"op": "d", "before": {"id": 1}}), None, None),
+        (json!({"op": "t"}), None, None),
+    ] {
+        assert_eq!(decide(&large, "integer", record.clone()), is_large, "{record}");
+        assert_eq!(decide(&changed, "integer", record.clone()), is_changed, "{record}");
+    }
+    let by_key = json!({"where": {"id": {"gt": 5}}});
+    assert_eq!(decide(&by_key, "integer", json!({"op": "u", "after": row(1)})), Some(false));
+}
+
+#[test]
+fn an_invalid_condition_is_rejected_with_its_path() {
+    for tests in json!([{}, 1, {"like": "a"}, {"gt": 1, "ne": null}, {"in": []}, {"isNull": 1}])
+        .as_array()
+        .unwrap()
+    {
+        let rules = json!([{"action": "include", "filter": {"where": {"a": tests}}}]);
+        assert!(Rules::from_json(&rules).unwrap_err().starts_with("rules[0].filter.where.a"));
+    }
+}
+
+#[test]
+fn rules_on_unlogged_or_masked_values_cause_warnings() {
+    let tables = [orders("text")];
+    let partial = [OldValues { table: "public.orders".into(), sql: Some("ALTER".into()) }];
+    let count = |filter: Value| rule("include", &filter).undecidable(&tables, &partial).len();
+    assert_eq!(count(json!({"columnValues": {"total": ["a"]}})), 1);
+    assert_eq!(count(json!({"changedColumns": ["total"]})), 1);
+    assert_eq!(count(json!({"where": {"id": {"gt": 1}}})), 0);
+    assert_eq!(count(json!({"where": {"total": {"eq": 1}}, "operationTypes": ["INSERT"]})), 0);
+    let masks = Masks::from_json(&json!([{"column": "total"}])).unwrap();
+    let found = warnings(&rule("include", &json!({"changedColumns": ["total"]})), &masks, &tables);
+    assert_eq!(found[0].code, Warning::REVEALS_VALUE);
+}
+
+#[test]
+fn typed_values_keep_every_digit() {
+    let deep = "[".repeat(65) + &"]".repeat(65);
+    for (source_type, text, expected) in [
+        ("json", "{\"a\":\n1.000000000000000000010}", Some(r#"{"a": 1.000000000000000000010}"#)),
+        ("json", r#"1,"pos":2"#, None),
+        ("jsonb", &deep, None),
+        ("bigint[]", "{{9007199254740993},{NULL}}", Some("[[9007199254740993],[null]]")),
+        ("numeric(4,2)[]", "{1.50}", Some(r#"["1.50"]"#)),
+        ("real[]", "{NaN,1e+30}", Some(r#"["NaN",1e+30]"#)),
+        ("text[]", r#"{"NULL","a,\"}",b}"#, Some(r#"["NULL","a,\"}","b"]"#)),
+        ("boolean[]", "{t,f}", Some("[true,false]")),
+        ("integer[]", "[0:1]={7,8}", None),
+        (
+            "timestamp(3) with time zone[]",
+            r#"{"2024-02-29 13:14:15+00"}"#,
+            Some(r#"["2024-02-29T13:14:15Z"]"#),
+        ),
+        (
+            "datetimeoffset",
+            "2024-02-29 13:14:15.1234567+05:30",
+            Some(r#""2024-02-29T13:14:15.1234567+05:30""#),
+        ),
+        ("time with time zone", "13:14:15-03", Some(r#""13:14:15-03:00""#)),
+        ("timestamp", "0044-03-15 12:00:00 BC", None),
+        ("datetime", "0000-00-00 00:00:00", None),
+    ] {
+        assert_eq!(typed_value(source_type, &json!(text).to_string()).as_deref(), expected);
+    }
+}
+
+proptest! {
+    #![proptest_config(highwater_testkit::config(512))]
+
+    #[test]
+    fn decimals_are_ordered_like_integers(left in -1_200..1_200_i64, right in -120..120_i64, power in 0..3_u32) {
+        let sign = if left < 0 { "-" } else { "" };
+        let value = json!(format!("{sign}{}.{:02}", left.abs() / 100, left.abs() % 100));
+        let operand = json!(format!("{right}e-{power}"));
+        let expected = left.cmp(&(right * 10_i64.pow(2 - power)));
+        prop_assert_eq!(comparison::order(ValueType::Decimal, &value, &operand), Some(expected));
+    }
+
+    #[test]
+    fn a_converted_array_is_always_json(text in r#"\{([{}",\\1é]|NULL){0,6}\}"#) {
+        for source_type in ["text[]", "integer[]", "json[]", "date[]"] {
+            let converted = typed_value(source_type, &json!(text).to_string());
+            prop_assert!(converted.is_none_or(|json| json.parse::<Value>().is_ok()));
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Typed values: JSON columns as JSON, arrays as arrays, and times in RFC 3339.
+//!
+//! Every conversion rearranges text, so no digit is lost. A value that the new form cannot express
+//! keeps the source's text.
+
+use serde_json::{Number, Value};
+
+use super::comparison::{clock, timestamp};
+use super::value_type::ValueType;
+
+/// The JSON type of a column that can hold any JSON value.
+pub const ANY_JSON: &str = "json";
+
+/// Maximum nesting of a converted value. Deeper values would stop clients whose parsers limit it.
+const MAX_DEPTH: usize = 64;
+
+/// Returns the JSON type of a column's typed values, if the conversion changes it.
+pub fn typed_json_type(source_type: &str) -> Option<&'static str> {
+    match element_type(source_type) {
+        Some(_) => Some("array"),
+        None => (ValueType::of(source_type) == ValueType::Json).then_some(ANY_JSON),
+    }
+}
+
+/// Converts the JSON text of a column's value. Returns `None` if the value stays as it is.
+pub fn typed_value(source_type: &str, json: &str) -> Option<String> {
+    let text = || serde_json::from_str::<String>(json).ok();
+    if let Some(element) = element_type(source_type) {
+        return array(ValueType::of(element), &text()?);
+    }
+    match ValueType::of(source_type) {
+        kind @ (ValueType::Json | ValueType::Timestamp | ValueType::Time) => scalar(kind, &text()?),
+        _ => None,
+    }
+}
+
+fn element_type(source_type: &str) -> Option<&str> {
+    let element = source_type.strip_suffix("[]")?;
+    let name = element.split('(').next()?.rsplit('.').next()?;
+    // Arrays of these types do not separate their elements with commas.
+    (!matches!(name, "box" | "geometry" | "geography")).then_some(element)
+}
+
+fn scalar(kind: ValueType, text: &str) -> Option<String> {
+    match kind {
+        ValueType::Boolean => matches!(text, "t" | "f").then(|| (text == "t").to_string()),
+        ValueType::Number => text.parse::<Number>().ok().map(|_| text.to_owned()),
+        ValueType::Json => {
+            let fits = depth(&serde_json::from_str(text).ok()?) <= MAX_DEPTH;
+            // A line break in JSON is always whitespace. Records must fit on one line.
+            fits.then(|| text.trim().replace(['\n', '\r'], " "))
+        }
+        ValueType::Timestamp => {
+            timestamp(text)?;
+            let (date, time) = text.split_once(' ').filter(|(date, _)| date.len() == 10)?;
+            Some(Value::from(format!("{date}T{}", rfc_3339_time(time)?)).to_string())
+        }
+        ValueType::Time => Some(Value::from(rfc_3339_time(text)?).to_string()),
+        _ => None,
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
+}
+
+fn rfc_3339_time(text: &str) -> Option<String> {
+    clock(text)?;
+    let (time, offset) = text.split_at(text.find(['+', '-']).unwrap_or(text.len()));
+    match offset.len() {
+        _ if matches!(offset, "+00" | "+00:00") => Some(format!("{time}Z")),
+        3 => Some(format!("{text}:00")),
+        0 | 6 => Some(text.to_owned()),
+        _ => None,
+    }
+}
+
+/// Converts a PostgreSQL array. One with explicit bounds, such as `[0:1]={7,8}`, is not converted.
+fn array(kind: ValueType, text: &str) -> Option<String> {
+    let mut out = String::with_capacity(text.len());
+    dimension(kind, text, MAX_DEPTH, &mut out)?.is_empty().then_some(out)
+}
+
+/// Converts the list in braces at the start of `text`, and returns the remaining text.
+fn dimension<'a>(
+    kind: ValueType,
+    text: &'a str,
+    levels: usize,
+    out: &mut String,
+) -> Option<&'a str> {
+    let mut rest = text.strip_prefix('{')?;
+    out.push('[');
+    let mut has_more = !rest.starts_with('}');
+    while has_more {
+        rest = match rest.starts_with('{') {
+            true => dimension(kind, rest, levels.checked_sub(1)?, out)?,
+            false => element(kind, rest, out)?,
+        };
+        has_more = rest.starts_with(',');
+        if has_more {
+            out.push(',');
+            rest = &rest[1..];
+        }
+    }
+    out.push(']');
+    rest.strip_prefix('}')
+}
+
+fn element<'a>(kind: ValueType, text: &'a str, out: &mut String) -> Option<&'a str> {
+    let (value, rest) = if text.starts_with('"') {
+        crate::encode::composite::item(text)?
+    } else {
+        let (bare, rest) = text.split_at(text.find([',', '}'])?);
+        ((bare != "NULL").then(|| bare.into()), rest)
+    };
+    let converted = value.as_deref().and_then(|value| scalar(kind, value));
+    out.push_str(&converted.unwrap_or_else(|| Value::from(value).to_string()));
+    Some(rest)
+}

@@ -1,0 +1,45 @@
+//! Classifies the column types of all source databases for comparisons and typed values.
+
+/// The meaning of a column's text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ValueType {
+    Boolean,
+    /// An integer or a floating-point number, which records carry as a JSON number.
+    Number,
+    /// An exact number that records carry as a string.
+    Decimal,
+    /// A date or a timestamp.
+    Timestamp,
+    Time,
+    Json,
+    Text,
+    /// Text that the database pads with spaces.
+    PaddedText,
+    /// A type whose order is unknown, such as an enumeration or an array.
+    Other,
+}
+
+impl ValueType {
+    /// Classifies a type such as `numeric(10,2)` or `TIMESTAMP(6) WITH TIME ZONE`.
+    pub(super) fn of(source_type: &str) -> Self {
+        let name = source_type.split(['(', ' ']).next().unwrap_or_default();
+        match name.to_ascii_lowercase().as_str() {
+            _ if source_type.ends_with("[]") => Self::Other,
+            "boolean" => Self::Boolean,
+            "tinyint" | "smallint" | "mediumint" | "int" | "integer" | "bigint" | "oid"
+            | "year" | "real" | "float" | "double" | "binary_float" | "binary_double" => {
+                Self::Number
+            }
+            "numeric" | "decimal" | "number" | "money" | "smallmoney" => Self::Decimal,
+            "date" | "timestamp" | "timestamptz" | "datetime" | "datetime2" | "smalldatetime"
+            | "datetimeoffset" => Self::Timestamp,
+            "time" | "timetz" => Self::Time,
+            "json" | "jsonb" => Self::Json,
+            "character" if source_type.contains("varying") => Self::Text,
+            "character" | "char" | "nchar" => Self::PaddedText,
+            "text" | "tinytext" | "mediumtext" | "longtext" | "varchar" | "nvarchar"
+            | "varchar2" | "nvarchar2" | "uuid" => Self::Text,
+            _ => Self::Other,
+        }
+    }
+}

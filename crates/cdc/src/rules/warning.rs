@@ -1,0 +1,159 @@
+//! Finds rules and masks that match nothing, cannot decide, or reveal a masked value (rule U5).
+//!
+//! They are warnings and not errors, because tables change after a configuration is stored.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::name_parts;
+use serde::{Deserialize, Serialize};
+
+use super::condition::RowValues;
+use super::filter::{Filter, Rules};
+use super::lineage::{Aliases, DescribedTable};
+use super::masks::{Masks, SO_FAR};
+use super::value_type::ValueType;
+use crate::decode::{ChangeEvent, Operation};
+
+/// The name of the source report that lists [`OldValues`].
+pub const OLD_VALUES_REPORT: &str = "old-values";
+
+/// A table whose updates and deletes do not carry the whole old row.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OldValues {
+    /// The table's qualified name in records.
+    pub table: String,
+    /// The statements that make the database log the whole old row. `None` if they would make the
+    /// application's statements fail.
+    pub sql: Option<String>,
+}
+
+/// A problem of a rule or mask.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Warning {
+    /// One of the codes that this type defines.
+    pub code: &'static str,
+    /// The problem and its remedy.
+    pub what: String,
+    /// The SQL that fixes the problem, which `what` also contains.
+    pub sql: Option<String>,
+}
+
+impl Warning {
+    /// A name matches no table, column or operation.
+    pub const UNMATCHED: &str = "pattern_unmatched";
+    /// A rule passes records because it cannot test them.
+    pub const UNDECIDABLE: &str = "rule_undecidable";
+    /// A rule tests a column that its readers cannot see.
+    pub const REVEALS_VALUE: &str = "rule_reveals_value";
+
+    /// Creates a warning without SQL.
+    pub const fn new(code: &'static str, what: String) -> Self {
+        Self { code, what, sql: None }
+    }
+
+    fn lacks_old_value(number: usize, column: &str, table: &str, remedy: &str) -> Self {
+        let what = format!(
+            "rule {number} tests {column}, but the source does not log the old rows of {table}, so \
+             updates and deletes that the rule cannot decide are delivered; {remedy}"
+        );
+        Self::new(Self::UNDECIDABLE, what)
+    }
+}
+
+/// Checks rules and masks against all described table versions.
+pub fn warnings(rules: &Rules, masks: &Masks, tables: &[DescribedTable]) -> Vec<Warning> {
+    let of_rules = rules.unmatched(tables).into_iter().map(|what| format!("{what} {SO_FAR}"));
+    let unmatched = masks.unmatched(tables).into_iter().chain(of_rules);
+    let mut of_columns = BTreeSet::new();
+    for table in newest(tables) {
+        for (number, filter) in rules.filters_of(&table.description.table, &table.aliases) {
+            of_columns.extend(column_warnings(number, filter, masks, table));
+        }
+    }
+    unmatched.map(|what| Warning::new(Warning::UNMATCHED, what)).chain(of_columns).collect()
+}
+
+/// Returns the newest version of each table name.
+fn newest(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
+    let mut newest: Vec<_> = tables.iter().collect();
+    newest.sort_by_cached_key(|table| std::cmp::Reverse(table.description.key()));
+    newest.dedup_by(|older, newer| older.description.table == newer.description.table);
+    newest
+}
+
+fn column_warnings(
+    number: usize,
+    filter: &Filter,
+    masks: &Masks,
+    table: &DescribedTable,
+) -> Vec<Warning> {
+    let DescribedTable { description, aliases } = table;
+    let mut warnings = Vec::new();
+    for name in filter.columns() {
+        let Some(column) = aliases.column(aliases.current_name(name)) else { continue };
+        let subject = format!("column {} of {}", column.name, description.table);
+        if masks.find(Some(&description.table), Some(aliases), &column.name).is_some() {
+            let what = format!(
+                "rule {number} tests the masked {subject}, so readers can infer its result from the \
+                 rows that they receive"
+            );
+            warnings.push(Warning::new(Warning::REVEALS_VALUE, what));
+        }
+        let is_number = column.json_type == "number";
+        let kind = if is_number { ValueType::Number } else { ValueType::of(&column.source_type) };
+        if let Some(operand) =
+            filter.conditions.get(name).and_then(|tests| tests.incomparable(kind))
+        {
+            let what = format!(
+                "rule {number} cannot compare {operand} with {subject}, whose type is {}, so the \
+                 test passes every row",
+                column.source_type
+            );
+            warnings.push(Warning::new(Warning::UNDECIDABLE, what));
+        }
+    }
+    warnings
+}
+
+impl Rules {
+    /// Warns about each rule that needs old values which the source reports as not logged.
+    pub fn undecidable(&self, tables: &[DescribedTable], partial: &[OldValues]) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for DescribedTable { description, aliases } in newest(tables) {
+            let found = partial.iter().find(|partial| partial.table == description.table);
+            let Some(OldValues { table, sql }) = found else { continue };
+            let remedy = match sql {
+                Some(sql) => format!("run in the source database: {sql}"),
+                None => "test only key columns, because REPLICA IDENTITY FULL would make updates \
+                         fail while a column is not published"
+                    .to_owned(),
+            };
+            for (number, filter) in self.filters_of(table, aliases) {
+                if let Some(column) = filter.old_values_needed(aliases).next() {
+                    let warning = Warning::lacks_old_value(number, column, table, &remedy);
+                    warnings.push(Warning { sql: sql.clone(), ..warning });
+                }
+            }
+        }
+        warnings
+    }
+
+    /// Warns if this update or delete lacks an old value that a rule needs. It serves readers that
+    /// cannot ask the source.
+    pub fn undecided(&self, change: &ChangeEvent<'_>, aliases: &Aliases) -> Option<Warning> {
+        let is_relevant = matches!(change.operation, Operation::Update | Operation::Delete);
+        let table = change.qualified_table().filter(|_| is_relevant && self.tests_columns())?;
+        let row = RowValues::of(change, None);
+        self.filters_of(table, aliases).find_map(|(number, filter)| {
+            let mut needed = filter.old_values_needed(aliases);
+            let column = needed.find(|column| row.old_value(column).is_none())?;
+            let quoted = |part: &String| format!("\"{}\"", part.replace('"', "\"\""));
+            let name = name_parts(table).iter().map(quoted).collect::<Vec<_>>().join(".");
+            let remedy = format!(
+                "on PostgreSQL, if all its columns are published, run: ALTER TABLE {name} REPLICA \
+                 IDENTITY FULL"
+            );
+            Some(Warning::lacks_old_value(number, column, table, &remedy))
+        })
+    }
+}
