@@ -3,10 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use highwater_cdc::baseline::Baselines;
+use highwater_cdc::rules::OldValues;
 use highwater_kafka::Bootstrap;
 
 /// A callback that returns the name and state of the connector that writes a topic.
 pub type WriterOf = Arc<dyn Fn(&str) -> Option<(String, &'static str)> + Send + Sync>;
+
+/// A callback that asks a topic's source for the tables whose old rows it does not log. It returns
+/// `None` if the source does not answer.
+pub type OldValuesOf =
+    Arc<dyn Fn(String) -> BoxFuture<'static, Option<Vec<OldValues>>> + Send + Sync>;
 
 /// The configuration for [`crate::Streams::start`].
 #[derive(Clone)]
@@ -22,6 +30,10 @@ pub struct StreamsConfig {
     /// A callback that finds the connector that writes a topic, so that heartbeats can report the
     /// connector's state. The default callback always returns `None`.
     pub writer_of: WriterOf,
+    /// The callback with which rules are checked. The default reports no tables.
+    pub old_values_of: OldValuesOf,
+    /// The service that finds and requests snapshots. Without it, `begin=snapshot` is rejected.
+    pub baselines: Option<Arc<dyn Baselines>>,
     /// Limits and timeouts.
     pub limits: Limits,
 }
@@ -35,6 +47,8 @@ impl StreamsConfig {
             is_shared: false,
             has_tls: false,
             writer_of: Arc::new(|_| None),
+            old_values_of: Arc::new(|_| Box::pin(async { Some(Vec::new()) })),
+            baselines: None,
             limits: Limits::default(),
         }
     }
@@ -76,6 +90,8 @@ pub struct Limits {
     pub linger: Duration,
     /// Timeout for sending a session's last message and close frame.
     pub close_wait: Duration,
+    /// Time for which a `begin=snapshot` request waits for the source before it must be repeated.
+    pub snapshot_wait: Duration,
 }
 
 impl Default for Limits {
@@ -93,6 +109,7 @@ impl Default for Limits {
             fetch_bytes: 1 << 20,
             linger: Duration::from_millis(5),
             close_wait: Duration::from_secs(2),
+            snapshot_wait: Duration::from_secs(8),
         }
     }
 }

@@ -1,32 +1,22 @@
 //! Stream health checks for `highwater doctor`.
 
+use highwater_cdc::rules::Warning;
 use highwater_connector::{Finding, Severity};
 
 use crate::api_error::ApiError;
-use crate::registry::unmatched;
 use crate::service::Service;
 use crate::source::log::TopicPartition;
 
 /// Checks that every stream's definition is readable, its topic exists, and its masks and rules
-/// match something.
+/// work as written.
 pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
     let mut findings = Vec::new();
     for stream in service.registry.all() {
         let TopicPartition { topic: trail, .. } = stream.resource.source();
         let finding = match service.log.topic(&trail).await {
             Ok(Some(_)) => {
-                let log = service.log.as_ref();
-                let warnings = unmatched::warnings(log, &service.schemas, &stream.resource).await;
-                if warnings.is_empty() {
-                    continue;
-                }
-                Finding::new(
-                    Severity::Warning,
-                    unmatched::CODE,
-                    warnings.join("; "),
-                    "a misspelt mask or rule delivers the values that it was meant to hide",
-                    format!("highwater stream show {0} lists the patterns; correct them with highwater stream patch {0} --set masks=JSON or --set rules=JSON", stream.name),
-                )
+                findings.extend(of_warnings(&stream.name, service.warnings(&stream).await));
+                continue;
             }
             Ok(None) => Finding::new(
                 Severity::Error,
@@ -52,4 +42,31 @@ pub(crate) async fn examine(service: &Service) -> Vec<Finding> {
             .about(format!("stream {}", unreadable.stream))
     }));
     findings
+}
+
+/// Returns one finding for each kind of warning.
+fn of_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Finding> {
+    let finding = |warnings: &[Warning]| {
+        let code = warnings.first()?.code;
+        let effect = match code {
+            Warning::UNDECIDABLE => "clients receive records that the rule was meant to leave out",
+            Warning::REVEALS_VALUE => "clients learn something about values that a mask hides",
+            _ => "a misspelt mask or rule delivers the values that it was meant to hide",
+        };
+        let what: Vec<_> = warnings.iter().map(|warning| warning.what.as_str()).collect();
+        let mut statements: Vec<_> =
+            warnings.iter().filter_map(|warning| warning.sql.as_deref()).collect();
+        statements.dedup();
+        let sql = (!statements.is_empty()).then(|| statements.join("; ") + ";");
+        let remedy = sql.clone().unwrap_or_else(|| {
+            format!(
+                "highwater stream show {stream} lists the patterns; correct them with highwater \
+                 stream patch {stream} --set masks=JSON or --set rules=JSON"
+            )
+        });
+        let finding = Finding::new(Severity::Warning, code, what.join("; "), effect, remedy);
+        Some(Finding { sql: sql.map(Into::into), ..finding.about(format!("stream {stream}")) })
+    };
+    warnings.sort_by_key(|warning| warning.code);
+    warnings.chunk_by(|one, other| one.code == other.code).filter_map(finding).collect()
 }

@@ -5,9 +5,10 @@
 
 use bytes::Bytes;
 use highwater_cdc::decode::DedupState;
-use highwater_connector::{HW_HEADER, STATES_HEADER};
+use highwater_cdc::rules::{Lineage, Masks, Rules, typed_value, warnings};
+use highwater_connector::{Column, HW_HEADER, STATES_HEADER, TableDescription};
 use highwater_kafka::ReadRecord;
-use serde_json::Value;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::position::query::ConnectionRequest;
@@ -29,6 +30,7 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("stream-patch", patch),
     ("stream-record", stored),
     ("trail-record", record),
+    ("column-value", column_value),
 ];
 
 fn token(input: &[u8]) {
@@ -109,6 +111,21 @@ fn record(input: &[u8]) {
     let mut dedup = DedupState::default();
     dedup.advance(&change.hw);
     let _ = dedup.is_duplicate(&change.hw);
+}
+
+/// Fuzzes typed values and comparisons. The input is a column type, a line break and a value.
+fn column_value(input: &[u8]) {
+    let input = String::from_utf8_lossy(input);
+    let Some((source_type, text)) = input.split_once('\n') else { return };
+    if let Some(typed) = typed_value(source_type, &json!(text).to_string()) {
+        assert!(serde_json::from_str::<serde::de::IgnoredAny>(&typed).is_ok(), "{typed}");
+    }
+    let column = Column { name: "a".into(), source_type: source_type.into(), ..Column::default() };
+    let mut lineage = Lineage::default();
+    lineage.add(TableDescription { columns: vec![column], ..Default::default() }.into());
+    let rules = json!([{"action": "include", "filter": {"where": {"a": {"lt": text}}}}]);
+    let _ =
+        warnings(&Rules::from_json(&rules).unwrap_or_default(), &Masks::default(), &lineage.all());
 }
 
 fn read(value: Option<&[u8]>, headers: Vec<(String, Bytes)>) -> ReadRecord {

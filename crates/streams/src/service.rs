@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::rules::Warning;
 use highwater_kafka::KafkaError;
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
 
 use crate::config::StreamsConfig;
-use crate::registry::Registry;
 use crate::registry::lease::Leases;
 use crate::registry::store;
+use crate::registry::{Registry, Stream};
 use crate::source::log::{Log, TopicPartition};
 use crate::source::schema_cache::SchemaCache;
 
@@ -27,6 +28,11 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    /// Returns the warnings about a stream's rules and masks.
+    pub(crate) async fn warnings(&self, stream: &Stream) -> Vec<Warning> {
+        stream.checker.warnings(&stream.resource, &self.schemas, &self.config.old_values_of).await
+    }
+
     /// Acquires the lock for changing streams, and first loads the changes made by other servers.
     pub(crate) async fn turn(&self) -> Result<MutexGuard<'_, i64>, KafkaError> {
         let mut followed = self.changing.lock().await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use highwater_cdc::rules::{OLD_VALUES_REPORT, OldValues};
 use highwater_connector::{ConnectorError, Finding};
 use highwater_kafka::{ErrorCode, KafkaError};
 use jiff::Timestamp;
@@ -10,7 +11,7 @@ use tokio::sync::Mutex;
 
 use crate::config::{WorkerConfig, ownership};
 use crate::doctor::{connectors, kafka};
-use crate::herder::{Herder, Reconciler};
+use crate::herder::{Herder, Reconciler, Refusal};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
 use crate::status::Blocked;
@@ -97,6 +98,17 @@ impl Worker {
     /// Returns the status and totals of a connector, if it exists.
     pub fn summary(&self, name: &str) -> Option<ConnectorSummary> {
         summary::of(&self.herder, name)
+    }
+
+    /// Asks the source that writes `topic` for the tables whose old rows it does not log. Returns
+    /// `None` if the source does not answer.
+    pub async fn old_values(&self, topic: &str) -> Option<Vec<OldValues>> {
+        let Some((name, _)) = self.writer_of(topic) else { return Some(Vec::new()) };
+        match self.herder.report(&name, OLD_VALUES_REPORT).await {
+            Ok(report) => serde_json::from_value(report).ok(),
+            Err(Refusal::Unknown(..)) => Some(Vec::new()),
+            Err(_) => None,
+        }
     }
 
     /// Returns the topic with the connectors' configurations, which contain passwords.

@@ -44,7 +44,7 @@ pub enum Operation {
 }
 
 /// A decoded change record. Its rows and strings borrow from the record's bytes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ChangeEvent<'a> {
     /// The position in the source's history.
     pub hw: Hw,
@@ -66,7 +66,7 @@ pub struct ChangeEvent<'a> {
 
 /// The parsed value of a change record, in Debezium's format. The rows in it are kept as unparsed
 /// JSON.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct Envelope<'a> {
     #[serde(borrow)]
     op: Cow<'a, str>,
@@ -99,7 +99,7 @@ pub struct Envelope<'a> {
     pub what: Option<Cow<'a, str>>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Source<'a> {
     #[serde(borrow, default, deserialize_with = "borrowed")]
     pub(super) name: Option<Cow<'a, str>>,

@@ -82,6 +82,20 @@ impl Rules {
         self.0.iter().any(|rule| rule.filter.tests_columns())
     }
 
+    /// Returns true if a rule selects rows by their values.
+    pub fn filters_values(&self) -> bool {
+        self.0.iter().any(|Rule { filter, .. }| {
+            !filter.column_values.is_empty() || !filter.conditions.is_empty()
+        })
+    }
+
+    /// Returns true if a rule selects changes by their kind or by the columns that they change.
+    pub fn filters_changes(&self) -> bool {
+        self.0.iter().any(|Rule { filter, .. }| {
+            !filter.operation_types.is_empty() || !filter.changed_columns.is_empty()
+        })
+    }
+
     /// Returns the filters that apply to a table, each with its rule's number.
     pub(super) fn filters_of<'a>(
         &'a self,

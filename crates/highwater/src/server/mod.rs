@@ -331,6 +331,11 @@ async fn start_streams(
     worker: Worker,
 ) -> Result<Streams, CliError> {
     let mut config = StreamsConfig::new(bootstrap);
+    let sources = worker.clone();
+    config.old_values_of = Arc::new(move |topic| {
+        let sources = sources.clone();
+        Box::pin(async move { sources.old_values(&topic).await })
+    });
     config.limits.sessions = OpenFiles::granted().connections(
         "streams.max_connections",
         settings.stream_max_connections,

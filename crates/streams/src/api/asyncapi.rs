@@ -63,7 +63,7 @@ fn channel(name: &str) -> Value {
     let begin = json!({
         "type": "string",
         "default": "earliest",
-        "description": "earliest, now, an ISO 8601 timestamp, or the pos of the last processed record",
+        "description": "snapshot, earliest, now, an ISO 8601 timestamp, or the pos of the last processed record",
     });
     json!({
         "address": format!("{BASE}/{name}"),

@@ -8,13 +8,14 @@ use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::fields::Problem;
 use serde_json::{Value, json};
 
 use super::{asyncapi, status, yaml};
 use crate::api_error::ApiError;
 use crate::registry::Stream;
-use crate::registry::{store, unmatched, validate_topic};
+use crate::registry::{store, validate_topic};
 use crate::resource::edits::EDITABLE;
 use crate::resource::{BASE, Resource, is_stream_name, merge};
 use crate::service::Service;
@@ -177,9 +178,8 @@ async fn stored(
     status: StatusCode,
     stream: &Stream,
 ) -> Response {
-    let warnings =
-        unmatched::warnings(service.log.as_ref(), &service.schemas, &stream.resource).await;
-    let message = |title| json!({"$schema": "ogg:message", "severity": "WARNING", "code": unmatched::CODE, "title": title});
+    let warnings = service.warnings(stream).await;
+    let message = |Warning { code, what, .. }| json!({"$schema": "ogg:message", "severity": "WARNING", "code": code, "title": what});
     let mut body =
         envelope_json(links(&base_url(service, headers), &stream.name), stream.resource.to_json());
     body["messages"] = warnings.into_iter().map(message).collect();

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use serde_json::{Value, json};
 
 use crate::api_error::ApiError;
-use crate::registry::{SessionStatus, Stream, unmatched};
+use crate::registry::{SessionStatus, Stream};
 use crate::retention::{self, Retention};
 use crate::service::Service;
 use crate::source::log::TopicPartition;
@@ -43,8 +43,8 @@ pub(crate) async fn show(
     let sessions = stream.sessions();
     status["sessions"] = sessions.iter().map(|session| describe(session)).collect();
     status["trail"] = trail(&service, &stream.resource.source()).await;
-    let warnings = unmatched::warnings(service.log.as_ref(), &service.schemas, &stream.resource);
-    status["warnings"] = warnings.await.into();
+    status["warnings"] =
+        service.warnings(&stream).await.into_iter().map(|warning| warning.what).collect();
     Ok(Json(status))
 }
 
@@ -101,6 +101,7 @@ fn describe(session: &SessionStatus) -> Value {
         "since": session.since,
         "consumer": session.consumer,
         "begin": session.begin,
+        "shard": session.shard.map(|shard| shard.to_string()),
         "qualityOfService": session.quality_of_service,
         "last_sent_offset": progress.last_sent.map(|offset| offset.to_string()),
         "next_offset": progress.next.to_string(),

@@ -21,6 +21,7 @@ use super::chunk::{Chunk, ReadState};
 use super::log_status::LogStatusCache;
 use crate::pipeline::stream_context::StreamContext;
 use crate::position::query::{ConnectionRequest, TransactionDelivery};
+use crate::position::shard::Shard;
 use crate::resource::qos::{OnGone, QualityOfService};
 
 /// The number of bytes by which the shared cache of formatted records may grow for each connection
@@ -44,6 +45,7 @@ pub(crate) struct FanoutKey {
     /// receives cached records from before the truncation.
     leader_epoch: Option<i32>,
     sight: Option<Sight>,
+    shard: Option<Shard>,
     asked: (QualityOfService, TransactionDelivery, OnGone),
 }
 
@@ -58,6 +60,7 @@ impl FanoutKey {
             topic: (context.topic_id, context.partitions),
             leader_epoch,
             sight: context.redaction.sight.clone(),
+            shard: context.shard,
             asked,
         }
     }

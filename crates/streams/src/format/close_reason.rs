@@ -174,6 +174,19 @@ impl CloseReason {
         )
     }
 
+    pub(crate) fn rule_not_granted(table: &str, column: &str) -> Self {
+        Self::closed(
+            CloseCode::GrantWithdrawn,
+            "rule_not_granted",
+            format!(
+                "a rule of the stream tests column {column} of {table}, which the user may not read"
+            ),
+            format!(
+                "ask an administrator for the grant 'read column {table}.{column}', then reconnect"
+            ),
+        )
+    }
+
     pub(crate) fn undescribed(table: &str, version: u32, topic: &str) -> Self {
         Self::closed(
             CloseCode::LogUnavailable,

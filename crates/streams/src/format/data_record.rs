@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_cdc::rules::Aliases;
+use highwater_cdc::rules::{Aliases, typed_value};
 use highwater_connector::{Column, TableDescription};
 use jiff::Timestamp;
 use serde_json::value::RawValue;
@@ -176,7 +176,7 @@ impl DataRecord<'_> {
         omissions: &mut Omissions,
     ) {
         let (columns, table) = (key_columns(key), self.change.qualified_table());
-        if !self.is_redacted() {
+        if !self.is_redacted() && (columns.is_none() || !self.encoding.typed_values) {
             return match columns {
                 Some(columns) => record.raw(name, columns.get()),
                 None => record.value(name, &String::from_utf8_lossy(key)),
@@ -249,6 +249,7 @@ impl DataRecord<'_> {
             || !encoding.has_images()
             || encoding.omit_null_column_values
             || encoding.treat_all_columns_as_strings
+            || encoding.typed_values
             || encoding.max_lob_size.or(self.longest).is_some()
             || self.is_redacted()
     }
@@ -309,6 +310,8 @@ impl DataRecord<'_> {
         } else if let Some((beginning, size)) = cut() {
             out.value(name, &beginning);
             return Some(size);
+        } else if let Some(typed) = self.typed(column, value) {
+            out.raw(name, &typed);
         } else if self.encoding.treat_all_columns_as_strings
             && !value.starts_with('"')
             && value != "null"
@@ -318,6 +321,14 @@ impl DataRecord<'_> {
             out.raw(name, value);
         }
         None
+    }
+
+    fn typed(&self, name: &str, json: &str) -> Option<String> {
+        if !self.encoding.typed_values {
+            return None;
+        }
+        let table = self.table.or_else(|| self.aliases?.description.as_deref())?;
+        typed_value(&table.columns.iter().find(|column| column.name == name)?.source_type, json)
     }
 
     /// Returns true if the column has a large type, such as `text`, so that its values may be

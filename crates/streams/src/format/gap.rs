@@ -27,6 +27,8 @@ pub(crate) enum Gap {
     ///
     /// This happens, for example, when an operator moves the connector's offset.
     Cut,
+    /// A table has new key columns, so its existing rows belong to other shards.
+    ShardKeyChanged,
 }
 
 impl Gap {
@@ -39,6 +41,10 @@ impl Gap {
             Self::Withdrawn => told(
                 "grant_withdrawn",
                 "data that is no longer granted is omitted from this point on",
+            ),
+            Self::ShardKeyChanged => told(
+                "shard_key_changed",
+                "the key columns of a table changed, so its existing rows belong to other shards",
             ),
             Self::Cut => told(
                 "transaction_incomplete",

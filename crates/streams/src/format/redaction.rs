@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::{Aliases, Masks};
+use highwater_cdc::rules::{Aliases, Masks, typed_json_type};
 use highwater_connector::TableDescription;
 
 /// The read permissions (grants) and column masks that apply to a connection. The default value
@@ -33,6 +33,16 @@ impl Redaction {
             || self.masks.cover_table(table, aliases)
     }
 
+    /// Returns true if the column is withheld or masked.
+    pub(crate) fn hides(
+        &self,
+        table: Option<&str>,
+        aliases: Option<&Aliases>,
+        column: &str,
+    ) -> bool {
+        self.withholds(table, column) || self.masks.find(table, aliases, column).is_some()
+    }
+
     pub(super) fn withholds(&self, table: Option<&str>, column: &str) -> bool {
         self.sight
             .as_ref()
@@ -45,11 +55,17 @@ impl Redaction {
         &self,
         table: &Arc<TableDescription>,
         aliases: Option<&Aliases>,
+        typed_values: bool,
     ) -> Arc<TableDescription> {
         let mut shown = table.clone();
         for (at, column) in table.columns.iter().enumerate() {
-            if self.masks.find(Some(&table.table), aliases, &column.name).is_some() {
-                "string".clone_into(&mut Arc::make_mut(&mut shown).columns[at].json_type);
+            let json_type = match self.masks.find(Some(&table.table), aliases, &column.name) {
+                Some(_) => Some("string"),
+                None if typed_values => typed_json_type(&column.source_type),
+                None => None,
+            };
+            if let Some(json_type) = json_type {
+                json_type.clone_into(&mut Arc::make_mut(&mut shown).columns[at].json_type);
             }
         }
         shown

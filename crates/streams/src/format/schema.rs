@@ -1,5 +1,6 @@
 //! JSON Schema records (draft 4), which describe the structure of the records that follow.
 
+use highwater_cdc::rules::ANY_JSON;
 use highwater_connector::TableDescription;
 use serde_json::{Map, Value, json};
 
@@ -32,7 +33,14 @@ fn stream_metadata(stream: &str, encoding: &Encoding) -> Value {
     for part in ["producer", "source", "begin"] {
         properties.insert(part.to_owned(), json!({"type": "object"}));
     }
-    properties.insert("contract".to_owned(), json!({"type": "string"}));
+    for (name, kind) in [
+        ("contract", "string"),
+        ("shard", "string"),
+        ("omits_nulls", "boolean"),
+        ("filters", "array"),
+    ] {
+        properties.insert(name.to_owned(), json!({"type": kind}));
+    }
     let required = json!([op_type(encoding), "producer", "source"]);
     schema(&format!("{stream}/stream-metadata"), "Stream metadata", properties, required)
 }
@@ -211,6 +219,8 @@ fn column_type(encoding: &Encoding, json_type: &str) -> Value {
     match json_type {
         _ if encoding.treat_all_columns_as_strings => json!({"type": ["string", "null"]}),
         "number" => json!({"type": ["number", "string", "null"]}),
+        "array" if encoding.typed_values => json!({"type": ["array", "string", "null"]}),
+        ANY_JSON => json!({}),
         other => json!({"type": [other, "null"]}),
     }
 }

@@ -78,7 +78,7 @@ fn edge(
     Some(Edge {
         offset: record.offset.to_string(),
         time: change.commit_time_us().and_then(time::iso),
-        pos: context.pos(record, &change, dedup),
+        pos: context.pos(record, &change, dedup, None),
         begin,
     })
 }

@@ -6,6 +6,8 @@
 pub(crate) mod bounds;
 mod key_change;
 pub(crate) mod processor;
+mod sharding;
+pub(crate) mod snapshot_start;
 pub(crate) mod stream_context;
 pub(crate) mod table_aliases;
 pub(crate) mod transaction;

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, Overlap};
 use highwater_connector::{Hw, TableDescription, TableKey, schema_topic};
 use highwater_kafka::{ReadRecord, partition_of};
 
 use super::key_change::{Held, Part};
+use super::sharding::Share;
+use super::snapshot_start::SnapshotStart;
 use super::stream_context::StreamContext;
 use super::table_aliases::MissingAliases;
 use super::transaction::{self, Extent, Transactions};
@@ -18,6 +21,7 @@ use crate::format::gap::Gap;
 use crate::format::oversize;
 use crate::position::query::TransactionDelivery;
 use crate::resource::encoding::Encoding;
+use crate::resource::metafields::Meta;
 use crate::resource::qos::QualityOfService;
 use crate::source::log::decode;
 
@@ -69,6 +73,7 @@ pub(crate) struct Processor {
     held: Option<Held>,
     sending: TransactionDelivery,
     transactions: Transactions,
+    snapshots: Option<SnapshotStart>,
 }
 
 impl Processor {
@@ -87,11 +92,48 @@ impl Processor {
             held: None,
             sending,
             transactions,
+            snapshots: None,
         }
     }
 
     pub(crate) fn sending(self, sending: TransactionDelivery) -> Self {
         Self { sending, ..self }
+    }
+
+    pub(crate) fn starting_from(self, snapshots: Option<SnapshotStart>) -> Self {
+        Self { snapshots, ..self }
+    }
+
+    fn snapshots_until(&self) -> Option<i64> {
+        self.snapshots.as_ref().map(|snapshots| snapshots.until)
+    }
+
+    /// Takes the state of a consumer that did not start from snapshots, so that both get the same
+    /// tokens and share their chunks.
+    fn leave_snapshots(&mut self) {
+        self.snapshots = None;
+        if !self.counts() {
+            self.dedup.lanes.values_mut().for_each(|mark| mark.shown = 0);
+        }
+        if !self.reads_ahead() {
+            self.transactions = Transactions::default();
+        }
+    }
+
+    /// Returns false for another consumer's baseline, and for a table that has not started yet.
+    fn admits(&self, record: &ReadRecord, change: &ChangeEvent<'_>) -> bool {
+        let is_baseline = is_baseline(&record.headers);
+        match &self.snapshots {
+            Some(start) => {
+                start.filter.admits(record.offset, change.qualified_table(), is_baseline)
+            }
+            None => !is_baseline,
+        }
+    }
+
+    /// Returns true if part of a transaction may be hidden, so that the sent records are counted.
+    fn counts(&self) -> bool {
+        self.context.counts || self.snapshots.is_some()
     }
 
     /// Records that the client starts reading here without having received the preceding records.
@@ -116,7 +158,7 @@ impl Processor {
     }
 
     fn reads_ahead(&self) -> bool {
-        self.context.counts || self.sending == TransactionDelivery::Whole
+        self.counts() || self.sending == TransactionDelivery::Whole
     }
 
     /// Returns a resume token for the position after `last`, the last processed record.
@@ -125,7 +167,7 @@ impl Processor {
     /// a transaction is still open.
     pub(crate) fn pos_behind(&self, last: &ReadRecord) -> Option<String> {
         self.context
-            .pos_behind(last, &self.dedup)
+            .pos_behind(last, &self.dedup, self.snapshots_until())
             .filter(|_| self.held.is_none() && self.transactions.have_ended())
     }
 
@@ -140,6 +182,7 @@ impl Processor {
     pub(crate) fn stands_with(&self, other: &Self) -> bool {
         (&self.dedup, &self.held, &self.transactions, &self.overlap)
             == (&other.dedup, &other.held, &other.transactions, &other.overlap)
+            && self.snapshots == other.snapshots
     }
 
     /// Starts a new batch of output.
@@ -171,7 +214,7 @@ impl Processor {
             if let Some(missing) = self.context.missing_aliases(&change) {
                 return Ok(Some(missing));
             }
-            extent.take(&change.hw, || self.context.shows(&change));
+            extent.take(&change.hw, || self.admits(record, &change) && self.context.shows(&change));
         }
         Ok(None)
     }
@@ -188,6 +231,13 @@ impl Processor {
         let change = self.decode(record)?;
         if let Some(missing) = self.context.missing_aliases(&change) {
             return Ok(Outcome::NeedsAliases(missing));
+        }
+        if self
+            .snapshots
+            .as_ref()
+            .is_some_and(|start| start.ends_at(record.offset, &change.hw, &self.dedup))
+        {
+            self.leave_snapshots();
         }
         if let Some(from) = change.hw.repeats_from_us.filter(|_| self.qos.suppresses()) {
             return self.show_unordered(record, &change, from, out);
@@ -270,7 +320,8 @@ impl Processor {
             return Ok(Outcome::Suppressed);
         }
         let is_followed = self.reads_ahead() && !duplicate;
-        let is_shown = self.context.shows(change);
+        let is_admitted = self.admits(record, change);
+        let is_shown = is_admitted && self.context.shows(change);
         if is_followed {
             if self.transactions.are_cut_by(&change.hw)
                 && self.sending == TransactionDelivery::Whole
@@ -281,6 +332,9 @@ impl Processor {
             self.transactions.enter(&change.hw, &self.dedup);
         }
         if !self.awaits_create(change) && !is_shown {
+            if is_admitted {
+                self.report_reassignment(change, out);
+            }
             self.dedup.advance(&change.hw);
             return Ok(Outcome::Passed);
         }
@@ -326,7 +380,7 @@ impl Processor {
     /// Returns how many records of this record's transaction the filter rules have let through so
     /// far. Returns `None` if the stream does not count them.
     fn shown(&self, hw: &Hw) -> Option<u64> {
-        self.context.counts.then(|| self.dedup.within(hw).map_or(0, |mark| mark.shown))
+        self.counts().then(|| self.dedup.within(hw).map_or(0, |mark| mark.shown))
     }
 
     fn commit(&self, last: &Hw, out: &mut Batch) {
@@ -397,11 +451,45 @@ impl Processor {
     /// The state includes the preceding records whether or not they were sent, so a record always
     /// gets the same token (rule S1 in `docs/reference/invariants.md`).
     fn pass(&mut self, record: &ReadRecord, change: &ChangeEvent<'_>) -> Sent {
-        self.context.advance(&mut self.dedup, change);
-        Sent { offset: record.offset, pos: self.context.pos(record, change, &self.dedup) }
+        let counts = self.counts();
+        self.context.advance(&mut self.dedup, change, counts);
+        Sent {
+            offset: record.offset,
+            pos: self.context.pos(record, change, &self.dedup, self.snapshots_until()),
+        }
     }
 
+    fn report_reassignment(&self, change: &ChangeEvent<'_>, out: &mut Batch) {
+        if self.context.reassigns_rows(change) {
+            let mut gap = Gap::ShardKeyChanged.record(self.encoding());
+            gap[self.encoding().meta_fields.name_or_default(Meta::QualifiedTable)] =
+                change.qualified_table().into();
+            out.add(&gap);
+        }
+    }
+
+    /// Writes this connection's part of a change.
     fn write(
+        &self,
+        change: &ChangeEvent<'_>,
+        info: TransactionInfo,
+        sent: Sent,
+        out: &mut Batch,
+    ) -> Result<(), CloseReason> {
+        if let Some(column) = self.context.ungranted_test(change) {
+            return Err(CloseReason::rule_not_granted(
+                change.qualified_table().unwrap_or_default(),
+                &column,
+            ));
+        }
+        self.report_reassignment(change, out);
+        match self.context.share(change) {
+            Share::Half(half) => self.format(&half.of(change), info, sent, out),
+            _ => self.format(change, info, sent, out),
+        }
+    }
+
+    fn format(
         &self,
         change: &ChangeEvent<'_>,
         info: TransactionInfo,
@@ -449,7 +537,11 @@ impl Processor {
     pub(crate) fn describe(&mut self, table: &Arc<TableDescription>, out: &mut Batch) {
         let aliases = self.context.aliases.as_ref();
         let aliases = aliases.and_then(|aliases| aliases.of_version((&table.table, table.version)));
-        out.add_table(self.context.redaction.describe(table, aliases.as_deref()));
+        out.add_table(self.context.redaction.describe(
+            table,
+            aliases.as_deref(),
+            self.encoding().typed_values,
+        ));
         self.described.insert(table.table.clone(), Arc::clone(table));
     }
 }

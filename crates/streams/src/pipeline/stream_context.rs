@@ -10,10 +10,12 @@ use highwater_kafka::{KafkaError, ReadRecord, TopicDescription};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::sharding::{self, Share};
 use super::table_aliases::{MissingAliases, TableAliases};
 use crate::format::batch::{Batch, Run};
 use crate::format::redaction::Redaction;
 use crate::position::fingerprint::Fingerprint;
+use crate::position::shard::Shard;
 use crate::position::token::{RecordPosition, Sealer};
 use crate::resource::contract::ContractHash;
 use crate::resource::encoding::Encoding;
@@ -31,8 +33,9 @@ pub(crate) struct StreamContext {
     pub(crate) encoding: Arc<Encoding>,
     pub(crate) rules: Arc<Rules>,
     pub(crate) redaction: Redaction,
-    /// A cache of former table and column names. Present only if the stream has masks or filter
-    /// rules, which must match those names too.
+    pub(crate) shard: Option<Shard>,
+    /// A cache of former table and column names. Present only if the stream has masks, rules
+    /// or typed values, or the connection reads a shard.
     pub(crate) aliases: Option<Arc<TableAliases>>,
     /// A hash of the client's read permissions (grants), or `None` if the client needs no grant.
     grants: Option<u64>,
@@ -55,14 +58,19 @@ impl StreamContext {
         topic: &TopicDescription,
         resource: &Resource,
         sight: Option<Sight>,
+        shard: Option<Shard>,
         aliases: TableAliases,
     ) -> Self {
-        let matches_names = !resource.masks.is_empty() || !resource.rules.is_empty();
+        let needs_aliases = !resource.masks.is_empty()
+            || !resource.rules.is_empty()
+            || resource.encoding().typed_values
+            || shard.is_some();
         Self {
-            aliases: matches_names.then(|| Arc::new(aliases)),
+            aliases: needs_aliases.then(|| Arc::new(aliases)),
             rules: Arc::new(resource.rules.clone()),
             counts: resource.reads_trail()
-                && (resource.require_grants || !resource.rules.is_empty()),
+                && (resource.require_grants || !resource.rules.is_empty() || shard.is_some()),
+            shard,
             grants: sight.as_ref().map(Sight::digest),
             redaction: Redaction { sight, masks: resource.masks.clone() },
             is_restricted: resource.is_restricted(),
@@ -91,6 +99,7 @@ impl StreamContext {
             encoding: Arc::new(encoding),
             rules: Arc::default(),
             counts: false,
+            shard: None,
             redaction: Redaction::default(),
             aliases: None,
             is_restricted: false,
@@ -107,7 +116,38 @@ impl StreamContext {
     }
 
     pub(crate) fn shows(&self, change: &ChangeEvent<'_>) -> bool {
-        self.redaction.shows(change) && self.rules.show(change, self.aliases_of(change).as_deref())
+        self.redaction.shows(change)
+            && (self.rules.show(change, self.aliases_of(change).as_deref())
+                || self.ungranted_test(change).is_some())
+            && !matches!(self.share(change), Share::Nothing)
+    }
+
+    /// Returns a column of this row that a rule compares and the client may not read. Such a row
+    /// ends the connection whatever its values, because the rule's result would reveal them.
+    pub(super) fn ungranted_test(&self, change: &ChangeEvent<'_>) -> Option<String> {
+        let sight = self.redaction.sight.as_ref()?;
+        let (table, _) = change.table_key().filter(|(table, _)| !sight.has_table(table))?;
+        let aliases = self.aliases_of(change)?;
+        let mut columns = self.rules.compared_columns(table, &aliases);
+        columns.find(|column| !sight.has_column(table, column)).map(str::to_owned)
+    }
+
+    #[inline]
+    pub(super) fn share(&self, change: &ChangeEvent<'_>) -> Share {
+        let Some(shard) = self.shard else { return Share::Whole };
+        sharding::share(shard, change, &self.redaction, self.aliases_of(change).as_deref())
+    }
+
+    /// Returns true for DDL after which the rows that this connection has received belong to other
+    /// shards.
+    pub(super) fn reassigns_rows(&self, change: &ChangeEvent<'_>) -> bool {
+        let receives = |table| {
+            self.redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table))
+                && (self.rules.show(change, None) || self.rules.selects_table(table, None))
+        };
+        self.shard.is_some()
+            && sharding::changes_key(change)
+            && change.qualified_table().is_some_and(receives)
     }
 
     pub(crate) fn aliases_of(&self, change: &ChangeEvent<'_>) -> Option<Arc<Aliases>> {
@@ -137,7 +177,7 @@ impl StreamContext {
         if let Some(missing) = self.missing_aliases(change).filter(|_| self.counts) {
             self.load_aliases(&missing).await?;
         }
-        self.advance(dedup, change);
+        self.advance(dedup, change, self.counts);
         Ok(())
     }
 
@@ -149,10 +189,10 @@ impl StreamContext {
         Fingerprint::of((!self.is_restricted).then_some(record), &change.id)
     }
 
-    /// Adds a record to the duplicate-suppression state. If `self.counts` is set, also counts the
+    /// Adds a record to the duplicate-suppression state. If `counts` is set, also counts the
     /// record toward its transaction, unless it is a duplicate or is filtered out.
-    pub(crate) fn advance(&self, dedup: &mut DedupState, change: &ChangeEvent<'_>) {
-        let counts = self.counts && !dedup.is_duplicate(&change.hw) && self.shows(change);
+    pub(crate) fn advance(&self, dedup: &mut DedupState, change: &ChangeEvent<'_>, counts: bool) {
+        let counts = counts && !dedup.is_duplicate(&change.hw) && self.shows(change);
         dedup.advance(&change.hw);
         if counts {
             dedup.count(&change.hw);
@@ -160,8 +200,13 @@ impl StreamContext {
     }
 
     /// Decodes a record and returns its resume token, or `None` if the record cannot be decoded.
-    pub(crate) fn pos_behind(&self, record: &ReadRecord, dedup: &DedupState) -> Option<String> {
-        Some(self.pos(record, &decode(record).ok()?, dedup))
+    pub(crate) fn pos_behind(
+        &self,
+        record: &ReadRecord,
+        dedup: &DedupState,
+        snapshots_until: Option<i64>,
+    ) -> Option<String> {
+        Some(self.pos(record, &decode(record).ok()?, dedup, snapshots_until))
     }
 
     /// Returns a copy of the resume token `pos` that also records that no offset between its record
@@ -188,6 +233,7 @@ impl StreamContext {
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
         dedup: &DedupState,
+        snapshots_until: Option<i64>,
     ) -> String {
         let place = RecordPosition {
             offset: record.offset,
@@ -196,6 +242,8 @@ impl StreamContext {
             fingerprint: self.fingerprint(record, change),
             grants: self.grants,
             vacant: 0,
+            shard: self.shard,
+            snapshots_until,
         };
         self.sealer.seal(&place, dedup)
     }

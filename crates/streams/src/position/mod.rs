@@ -6,5 +6,6 @@
 pub(crate) mod fingerprint;
 pub(crate) mod query;
 pub(crate) mod resume;
+pub(crate) mod shard;
 pub(crate) mod time_lookup;
 pub(crate) mod token;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use highwater_cdc::rules::fields::choose;
 use jiff::Timestamp;
 
+use super::shard::{MAX_SHARDS, Shard};
 use super::token::LONGEST;
 use crate::api_error::ApiError;
 use crate::resource::qos::{OnGone, QualityOfService};
@@ -14,6 +15,8 @@ use crate::resource::qos::{OnGone, QualityOfService};
 pub(crate) enum Begin {
     /// The connection starts at the oldest retained record.
     Earliest,
+    /// Each table starts at its newest complete snapshot.
+    Snapshot,
     /// The connection starts after the newest record, so it receives only new records.
     Now,
     /// The connection starts at the first record that was committed at this time or later.
@@ -26,6 +29,7 @@ impl Begin {
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Earliest => "earliest",
+            Self::Snapshot => "snapshot",
             Self::Now => "now",
             Self::Time(_) => "time",
             Self::Position(_) => "pos",
@@ -53,6 +57,7 @@ pub(crate) struct ConnectionRequest {
     /// An optional name for the client. A new connection of the same user to the same stream with
     /// this name closes the older connection.
     pub(crate) consumer: Option<String>,
+    pub(crate) shard: Option<Shard>,
 }
 
 impl ConnectionRequest {
@@ -80,12 +85,13 @@ impl ConnectionRequest {
             transactions: transactions(one(pairs, "transactions")?)?,
             heartbeat: one(pairs, "heartbeat")?.map(heartbeat).transpose()?,
             consumer: one(pairs, "consumer")?.map(consumer).transpose()?,
+            shard: one(pairs, "shard")?.map(shard).transpose()?,
         })
     }
 }
 
-const KNOWN: [&str; 6] =
-    ["begin", "onGone", "qualityOfService", "transactions", "heartbeat", "consumer"];
+const KNOWN: [&str; 7] =
+    ["begin", "onGone", "qualityOfService", "transactions", "heartbeat", "consumer", "shard"];
 
 /// Returns the value of a parameter, and rejects a repeated one.
 fn one<'a>(pairs: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, ApiError> {
@@ -105,11 +111,12 @@ fn begin(value: Option<&str>) -> Result<Begin, ApiError> {
     match value {
         None | Some("earliest") => Ok(Begin::Earliest),
         Some("now") => Ok(Begin::Now),
+        Some("snapshot") => Ok(Begin::Snapshot),
         Some(value) if looks_like_time(value) => time(value).map(Begin::Time),
         Some(value) if looks_like_token(value) => Ok(Begin::Position(value.to_owned())),
         Some(_) => Err(ApiError::bad_request(
             "begin_malformed",
-            "begin must be earliest, now, a timestamp, or a pos issued by the stream",
+            "begin must be snapshot, earliest, now, a timestamp, or a pos issued by the stream",
             "pass the pos unchanged, percent-encoded at most once, or use begin=earliest",
         )),
     }
@@ -140,6 +147,11 @@ fn transactions(value: Option<&str>) -> Result<TransactionDelivery, ApiError> {
 fn heartbeat(value: &str) -> Result<Duration, ApiError> {
     let seconds = value.parse().ok().filter(|seconds| (1..=3_600).contains(seconds));
     seconds.map(Duration::from_secs).ok_or_else(|| one_of("heartbeat", value, "1 to 3600 seconds"))
+}
+
+fn shard(value: &str) -> Result<Shard, ApiError> {
+    let valid = || format!("0/n to n-1/n, such as 0/4, where n is at most {MAX_SHARDS}");
+    Shard::parse(value).ok_or_else(|| one_of("shard", value, &valid()))
 }
 
 fn consumer(name: &str) -> Result<String, ApiError> {

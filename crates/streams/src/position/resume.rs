@@ -151,6 +151,8 @@ mod tests {
             fingerprint: MINE,
             grants: None,
             vacant: 0,
+            shard: None,
+            snapshots_until: None,
         }
     }
 

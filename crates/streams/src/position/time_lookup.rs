@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use highwater_cdc::baseline::is_baseline;
 use highwater_kafka::{KafkaError, OffsetSpec, Watermarks};
 use jiff::Timestamp;
 
@@ -42,6 +43,9 @@ pub(crate) async fn by_time(
     let mut scan = Scan::new(log, source, entry..edges.last_stable);
     let offset = loop {
         let Some(record) = scan.next().await? else { break scan.reached() };
+        if is_baseline(&record.headers) {
+            continue;
+        }
         // Do not skip an undecodable record: the session must stop there and report it.
         let Ok(change) = decode(&record) else { break record.offset };
         if change.commit_time_us().is_some_and(|commit| commit >= time.as_microsecond()) {

@@ -22,6 +22,7 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::fingerprint::Fingerprint;
+use super::shard::Shard;
 use crate::resource::contract::{ContractHash, first};
 use crate::source::log::TopicPartition;
 
@@ -45,6 +46,9 @@ pub(crate) struct RecordPosition {
     /// The number of offsets directly after this record that hold nothing to deliver, because they
     /// contain Kafka transaction markers or aborted records.
     pub(crate) vacant: u32,
+    pub(crate) shard: Option<Shard>,
+    /// The offset after the snapshots from which the consumer is starting, if it is.
+    pub(crate) snapshots_until: Option<i64>,
 }
 
 /// The reason that a token cannot be used.
@@ -159,11 +163,24 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
     varint(out, u64::from(place.leader_epoch as u32));
     out.extend_from_slice(&place.contract.0);
     out.extend_from_slice(&place.fingerprint.0);
-    let flags = [dedup.generation.is_some(), place.grants.is_some(), place.vacant > 0];
+    let flags = [
+        dedup.generation.is_some(),
+        place.grants.is_some(),
+        place.vacant > 0,
+        place.shard.is_some(),
+        place.snapshots_until.is_some(),
+    ];
     out.push(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
     for number in place.grants.into_iter().chain((place.vacant > 0).then_some(place.vacant.into()))
     {
         varint(out, number);
+    }
+    if let Some(Shard { index, count }) = place.shard {
+        varint(out, index.into());
+        varint(out, count.into());
+    }
+    if let Some(until) = place.snapshots_until {
+        varint(out, until as u64);
     }
     out.extend_from_slice(&dedup.generation.map_or(0, Generation::bits).to_be_bytes());
     varint(out, dedup.lanes.len() as u64);
@@ -185,10 +202,23 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     let leader_epoch = u32::try_from(body.varint()?).ok()? as i32;
     let (contract, fingerprint) = (ContractHash(body.array()?), Fingerprint(body.array()?));
     let [flags] = body.array()?;
-    let [has_generation, has_grants, has_vacant] = [1, 2, 4].map(|bit| flags & bit != 0);
+    let [has_generation, has_grants, has_vacant, has_shard, has_snapshots] =
+        [1, 2, 4, 8, 16].map(|bit| flags & bit != 0);
     let grants = if has_grants { Some(body.varint()?) } else { None };
     let vacant = if has_vacant { u32::try_from(body.varint()?).ok()? } else { 0 };
-    let place = RecordPosition { offset, leader_epoch, contract, fingerprint, grants, vacant };
+    let shard = if has_shard { Some(Shard::new(body.varint()?, body.varint()?)?) } else { None };
+    let snapshots_until =
+        if has_snapshots { Some(i64::try_from(body.varint()?).ok()?) } else { None };
+    let place = RecordPosition {
+        offset,
+        leader_epoch,
+        contract,
+        fingerprint,
+        grants,
+        vacant,
+        shard,
+        snapshots_until,
+    };
     let generation = Generation::from_bits(u64::from_be_bytes(body.array()?));
     let mut dedup =
         DedupState { generation: has_generation.then_some(generation), lanes: Default::default() };

@@ -5,8 +5,8 @@
 
 pub(crate) mod lease;
 pub(crate) mod store;
-pub(crate) mod unmatched;
 pub(crate) mod validate_topic;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,10 +22,13 @@ use crate::api_error::ApiError;
 use crate::config::Limits;
 use crate::fanout::group::{FanoutGroup, FanoutKey};
 use crate::position::query::ConnectionRequest;
+use crate::position::shard::Shard;
 use crate::resource::Resource;
 use crate::resource::qos::QualityOfService;
+use crate::source::look_back::LookBackCache;
 use crate::time;
 use store::{Restored, Unreadable};
+use warnings::Checker;
 
 /// A stream's state, as broadcast to its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +48,8 @@ pub(crate) enum Notice {
 pub(crate) struct Stream {
     pub(crate) name: String,
     pub(crate) resource: Resource,
+    pub(crate) checker: Checker,
+    pub(crate) look_back: LookBackCache,
     notice: watch::Sender<Notice>,
     sessions: Mutex<BTreeMap<u64, Arc<SessionStatus>>>,
     groups: Mutex<Vec<Weak<FanoutGroup>>>,
@@ -57,6 +62,7 @@ pub(crate) struct SessionStatus {
     pub(crate) since: String,
     pub(crate) begin: &'static str,
     pub(crate) consumer: Option<String>,
+    pub(crate) shard: Option<Shard>,
     pub(crate) quality_of_service: QualityOfService,
     pub(crate) progress: Mutex<Progress>,
     pub(crate) edges: Mutex<Option<watch::Receiver<Watermarks>>>,
@@ -110,6 +116,8 @@ impl Stream {
         Arc::new(Self {
             name: name.to_owned(),
             resource,
+            checker: Checker::default(),
+            look_back: LookBackCache::default(),
             notice: watch::Sender::new(Notice::Open),
             sessions: Mutex::default(),
             groups: Mutex::default(),
@@ -277,6 +285,7 @@ impl Registry {
             since: time::now(),
             begin: request.begin.name(),
             consumer: request.consumer.clone(),
+            shard: request.shard,
             quality_of_service: request.quality_of_service,
             progress: Mutex::default(),
             edges: Mutex::default(),

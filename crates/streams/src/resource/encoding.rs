@@ -59,6 +59,8 @@ pub(crate) struct Encoding {
     flatten_delimiter: Option<String>,
     pub(crate) omit_null_column_values: bool,
     pub(crate) treat_all_columns_as_strings: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) typed_values: bool,
     pub(crate) operation_strings: OperationStrings,
     pub(crate) static_fields: Map<String, Value>,
     #[serde(rename = "includeJSONSchemaRecord")]
@@ -129,6 +131,7 @@ impl Default for Encoding {
             flatten_delimiter: None,
             omit_null_column_values: false,
             treat_all_columns_as_strings: false,
+            typed_values: false,
             operation_strings: OperationStrings::default(),
             static_fields: Map::new(),
             include_json_schema_record: true,
@@ -170,11 +173,15 @@ impl Encoding {
         for (flag, attribute) in [
             (&mut encoding.omit_null_column_values, "omitNullColumnValues"),
             (&mut encoding.treat_all_columns_as_strings, "treatAllColumnsAsStrings"),
+            (&mut encoding.typed_values, "typedValues"),
             (&mut encoding.include_json_schema_record, "includeJSONSchemaRecord"),
             (&mut encoding.include_object_metadata_records, "includeObjectMetadataRecords"),
             (&mut encoding.include_stream_metadata_record, "includeStreamMetadataRecord"),
         ] {
             *flag = fields.flag(attribute, *flag);
+        }
+        if encoding.typed_values && encoding.treat_all_columns_as_strings {
+            fields.wrong("typedValues", "cannot be combined with treatAllColumnsAsStrings");
         }
         encoding.parse_layout(fields);
         encoding.parse_limits(fields);
@@ -234,6 +241,7 @@ impl Encoding {
     /// Returns true if formatting a record requires its table description.
     pub(crate) fn reads_tables(&self) -> bool {
         self.max_lob_size.is_some()
+            || self.typed_values
             || self.max_record_size.is_some()
             || self.meta_fields.name(Meta::PrimaryKeys).is_some()
     }

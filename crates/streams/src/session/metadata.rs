@@ -38,13 +38,30 @@ pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
     if context.partitions > 1 {
         file["partition"] = json!(source.partition);
     }
-    json!({
+    let mut record = json!({
         encoding.meta_fields.name_or_default(Meta::OpType): "STREAM_METADATA",
         "producer": {"name": "highwater", "version": env!("CARGO_PKG_VERSION")},
         "contract": context.contract.to_string(),
         "source": file,
         "begin": {"requested": begin.requested, "offset": begin.offset.to_string()},
-    })
+    });
+    if begin.requested == "earliest" && begin.offset > 0 {
+        record["begin"]["history"] = json!("incomplete");
+    }
+    if encoding.omit_null_column_values {
+        record["omits_nulls"] = json!(true);
+    }
+    let filters = [
+        context.rules.filters_values().then_some("values"),
+        context.rules.filters_changes().then_some("changes"),
+    ];
+    if filters.iter().any(Option::is_some) {
+        record["filters"] = filters.into_iter().flatten().collect();
+    }
+    if let Some(shard) = context.shard {
+        record["shard"] = json!(shard.to_string());
+    }
+    record
 }
 
 /// Builds the `OBJECT_METADATA` record, which lists the columns of a table version.

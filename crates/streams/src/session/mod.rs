@@ -9,6 +9,7 @@ pub(crate) mod metadata;
 pub(crate) mod refusal;
 mod revocation;
 pub(crate) mod send_loop;
+mod snapshot;
 pub(crate) mod start;
 pub(crate) mod upgrade;
 mod websocket;
@@ -106,8 +107,9 @@ impl Session {
             Cursor::new(log.clone(), source, context.topic_id, limits, next, start.last).await?;
         let processor =
             Processor::new(context.clone(), request.quality_of_service, start.dedup.clone());
-        let mut processor = processor.sending(request.transactions);
-        if start.gap.is_some() || !matches!(request.begin, Begin::Position(_)) {
+        let mut processor =
+            processor.sending(request.transactions).starting_from(start.snapshots.clone());
+        if start.gap.is_some() || !matches!(request.begin, Begin::Position(_) | Begin::Snapshot) {
             processor.lose_track(start.transactions.clone());
         }
         Ok(Arc::new(ReadState {

@@ -11,14 +11,17 @@ use jiff::Timestamp;
 use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 
+use super::snapshot::{self, Snapshots};
 use crate::api_error::ApiError;
 use crate::config::Limits;
 use crate::format::gap::Gap;
 use crate::pipeline::bounds::{self, Bounds};
+use crate::pipeline::snapshot_start::SnapshotStart;
 use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::transaction::Transactions;
 use crate::position::query::{Begin, ConnectionRequest};
 use crate::position::resume::{self, Decision, Epoch, LogState, RecordAtOffset};
+use crate::position::shard::Shard;
 use crate::position::time_lookup::{self, Lookup};
 use crate::position::token::{RecordPosition, TokenError};
 use crate::resource::qos::OnGone;
@@ -34,7 +37,7 @@ const MAX_DECISION_STEPS: usize = 12;
 /// The starting point of a connection, as reported to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Beginning {
-    /// The kind of starting point that the client requested: `earliest`, `now`, `time` or `pos`.
+    /// The kind of starting point that the client requested, such as `earliest` or `pos`.
     pub(crate) requested: &'static str,
     /// Offset of the first record that may be sent.
     pub(crate) offset: i64,
@@ -58,6 +61,7 @@ pub(crate) struct Start {
     /// The partition's last stable offset when the client connected. It is queried directly from
     /// the log, because the cached watermarks may be stale.
     pub(crate) end: i64,
+    pub(crate) snapshots: Option<SnapshotStart>,
 }
 
 impl Start {
@@ -71,6 +75,7 @@ impl Start {
             lacks_grant: false,
             transactions: Transactions::default(),
             end: offset,
+            snapshots: None,
         }
     }
 }
@@ -81,6 +86,7 @@ pub(crate) struct StartResolver<'a> {
     pub(crate) context: &'a StreamContext,
     pub(crate) limits: &'a Limits,
     scans: &'a Semaphore,
+    snapshots: Option<Snapshots<'a>>,
     edges: watch::Receiver<Watermarks>,
     /// The last stable offset from the most recent query.
     end: i64,
@@ -95,7 +101,11 @@ impl<'a> StartResolver<'a> {
     ) -> Result<Self, ApiError> {
         let edges =
             log.watch(&context.source).await.map_err(|error| unavailable(context, error))?;
-        Ok(Self { log, context, limits, scans, edges, end: 0 })
+        Ok(Self { log, context, limits, scans, snapshots: None, edges, end: 0 })
+    }
+
+    pub(super) fn with_snapshots(self, snapshots: Snapshots<'a>) -> Self {
+        Self { snapshots: Some(snapshots), ..self }
     }
 
     /// Resolves the requested starting point.
@@ -105,6 +115,7 @@ impl<'a> StartResolver<'a> {
     pub(crate) async fn start(&mut self, request: &ConnectionRequest) -> Result<Start, ApiError> {
         let start = match &request.begin {
             Begin::Earliest => Ok(Start::new("earliest", self.asked_edges().await?.log_start)),
+            Begin::Snapshot => Ok(self.snapshot().await?),
             Begin::Now => self.now().await,
             Begin::Time(time) => self.at(*time, request.on_gone).await,
             Begin::Position(token) => self.resume(token, request.on_gone).await,
@@ -121,6 +132,25 @@ impl<'a> StartResolver<'a> {
     /// Returns the partition's latest cached watermarks, without querying the log.
     fn edges(&mut self) -> Watermarks {
         *self.edges.borrow_and_update()
+    }
+
+    async fn snapshot(&mut self) -> Result<Start, ApiError> {
+        let snapshots = self.snapshots.ok_or_else(snapshot::unsupported)?;
+        let found = snapshots.find().await?;
+        let (until, edges) = (found.filter.until(), self.asked_edges().await?);
+        if found.offset >= until {
+            // The connection receives no table yet.
+            let _place = self.scans.acquire().await.ok();
+            return self
+                .behind("snapshot", Watermarks { last_stable: found.offset, ..edges })
+                .await;
+        }
+        self.end = self.end.max(until);
+        Ok(Start {
+            dedup: snapshots.dedup_at(found.offset).await?,
+            snapshots: Some(SnapshotStart { until, filter: found.filter }),
+            ..Start::new("snapshot", found.offset)
+        })
     }
 
     async fn now(&mut self) -> Result<Start, ApiError> {
@@ -155,7 +185,7 @@ impl<'a> StartResolver<'a> {
         // Issue no `pos` inside a transaction, because a client resuming from it would not be told
         // that the beginning is missing.
         let between = last.as_ref().filter(|_| transactions.have_ended());
-        let pos = between.and_then(|last| self.context.pos_behind(last, &dedup));
+        let pos = between.and_then(|last| self.context.pos_behind(last, &dedup, None));
         let last =
             last.map(|ReadRecord { offset, leader_epoch, .. }| LastRead { offset, leader_epoch });
         Ok(Start { dedup, last, pos, transactions, ..Start::new(requested, edges.last_stable) })
@@ -168,13 +198,16 @@ impl<'a> StartResolver<'a> {
         if place.contract != *contract {
             return Err(contract_changed(stream));
         }
+        if place.shard != self.context.shard {
+            return Err(wrong_shard(place.shard));
+        }
         let lacks_grant = !self.context.has_grants_of(&place);
         if lacks_grant && on_gone == OnGone::Fail {
             return Err(grant_withdrawn(stream));
         }
         let decision = self.decide(&place).await?;
         let last = Some(LastRead { offset: place.offset, leader_epoch: place.leader_epoch });
-        match (decision, on_gone) {
+        let mut start = match (decision, on_gone) {
             (Decision::Resume(next), _) => {
                 let pos = (!lacks_grant).then(|| token.to_owned());
                 Ok(Start { dedup, last, pos, lacks_grant, ..Start::new("pos", next) })
@@ -190,7 +223,17 @@ impl<'a> StartResolver<'a> {
                 let edges = self.asked_edges().await?;
                 Err(position_refused(stream, &place, decision, edges))
             }
+        }?;
+        if let Some(until) = place.snapshots_until {
+            let edges = self.asked_edges().await?;
+            if edges.last_stable < until {
+                let last = RecordPosition { offset: until - 1, ..place };
+                return Err(position_refused(stream, &last, Decision::AheadOfLog, edges));
+            }
+            let snapshots = self.snapshots.ok_or_else(snapshot::unsupported)?;
+            start.snapshots = Some(snapshots.resume(until, start.begin.offset).await?);
         }
+        Ok(start)
     }
 
     /// Describes the topic's oldest and newest records, or returns `None` if they cannot be read
@@ -311,6 +354,16 @@ fn grant_withdrawn(stream: &str) -> ApiError {
             "the position was issued under grants for stream {stream} that the user does not have"
         ),
         "ask an administrator to restore the grants, or add onGone=next to continue with the current grants",
+    )
+}
+
+fn wrong_shard(issued: Option<Shard>) -> ApiError {
+    let parameter =
+        issued.map_or("no shard parameter".to_owned(), |shard| format!("shard={shard}"));
+    ApiError::conflict(
+        "wrong_shard",
+        format!("the position was issued to a connection with {parameter}"),
+        format!("reconnect with {parameter}, or start every shard again with begin=snapshot"),
     )
 }
 

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use axum::extract::{Query, Request};
 use axum::http::{HeaderMap, Uri, header};
 use axum::response::Response;
-use highwater_access::Session as UserSession;
+use highwater_access::{Operation, Session as UserSession};
 use highwater_kafka::{OffsetSpec, TopicDescription};
 
+use super::snapshot::Snapshots;
 use super::start::StartResolver;
 use super::{revocation, websocket};
 use crate::api_error::ApiError;
 use crate::fanout::group::FanoutKey;
 use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::table_aliases::TableAliases;
-use crate::position::query::{ConnectionRequest, TransactionDelivery};
+use crate::position::query::{Begin, ConnectionRequest, TransactionDelivery};
 use crate::registry::Stream;
 use crate::registry::lease::Lease;
 use crate::resource::Resource;
@@ -48,8 +49,17 @@ fn asked(uri: &Uri, resource: &Resource) -> Result<ConnectionRequest, ApiError> 
         ApiError::bad_request("parameter_malformed", what, "percent-encode the value of begin")
     })?;
     let request = ConnectionRequest::parse(&pairs, resource.quality_of_service)?;
-    if request.transactions == TransactionDelivery::Whole && !resource.reads_trail() {
-        let what = "transactions=whole is not supported on a per-table topic, which contains only part of each transaction";
+    let needs_trail = [
+        (request.transactions == TransactionDelivery::Whole).then_some("transactions=whole"),
+        (request.begin == Begin::Snapshot).then_some("begin=snapshot"),
+        request.shard.map(|_| "shard"),
+    ];
+    if let Some(option) = needs_trail.into_iter().flatten().next()
+        && !resource.reads_trail()
+    {
+        let what = format!(
+            "{option} is not supported on a per-table topic, which contains only part of each transaction"
+        );
         return Err(ApiError::bad_request(
             "parameter_malformed",
             what,
@@ -75,9 +85,13 @@ pub(crate) async fn open(
         resource.source(),
         limits.table_wait,
     );
-    let context = Arc::new(StreamContext::of(&stream.name, &topic, resource, sight, aliases));
-    let start =
-        StartResolver::new(log, &context, limits, &service.scans).await?.start(&request).await?;
+    let context =
+        Arc::new(StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases));
+    let granted = highwater_access::Resource::Stream(&stream.name);
+    let may_read = pass.as_ref().is_none_or(|pass| pass.allows(Operation::Snapshot, granted));
+    let snapshots = Snapshots { service, stream, context: &context, may_read };
+    let resolver = StartResolver::new(log, &context, limits, &service.scans).await?;
+    let start = resolver.with_snapshots(snapshots).start(&request).await?;
     let end = log.list_offset(&context.source, OffsetSpec::Latest).await?;
     let group = stream.group(FanoutKey::of(&context, &request, end.and_then(|it| it.leader_epoch)));
     Ok(Session { service: service.clone(), pass, admission, context, group, start, request })

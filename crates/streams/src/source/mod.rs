@@ -6,5 +6,6 @@
 pub(crate) mod cursor;
 pub(crate) mod kafka_log;
 pub(crate) mod log;
+pub(crate) mod look_back;
 pub(crate) mod overlap;
 pub(crate) mod schema_cache;

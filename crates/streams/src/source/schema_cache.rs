@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition};
+use super::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, server_of};
 
 /// The interval at which the schema topic is polled while a required table description is missing.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -32,6 +32,19 @@ pub(crate) struct SchemaCache {
 impl SchemaCache {
     pub(crate) fn new(log: Arc<dyn Log>) -> Self {
         Self { log, used: SyncMutex::default() }
+    }
+
+    /// Returns every table version that a partition's source has described. Returns `None` for a
+    /// source that does not describe its tables, such as ServiceNow.
+    pub(crate) async fn tables_of(
+        &self,
+        source: &TopicPartition,
+    ) -> Result<Option<Vec<DescribedTable>>, KafkaError> {
+        let schemas = self.of_server(&server_of(self.log.as_ref(), source).await?).await?;
+        match self.log.topic(schemas.topic()).await? {
+            Some(_) => schemas.all().await.map(Some),
+            None => Ok(None),
+        }
     }
 
     /// Returns the shared reader of the topic `<server>.schema`, which stores the table

@@ -16,7 +16,7 @@ use super::sessions::{pos, rows};
 use super::trails::{TRAIL, describe, envelope, hw, insert, orders, record};
 
 /// A test user with its own users file.
-struct Ann {
+pub(super) struct Ann {
     folder: tempfile::TempDir,
     user: User,
     token: String,
@@ -24,7 +24,7 @@ struct Ann {
 }
 
 impl Ann {
-    fn new(grants: &[&str]) -> Self {
+    pub(super) fn new(grants: &[&str]) -> Self {
         let (folder, (token, secret)) = (tempfile::tempdir().unwrap(), Token::mint("app").unwrap());
         let grants =
             ["read stream orders"].iter().chain(grants).map(|it| it.parse().unwrap()).collect();
@@ -39,7 +39,7 @@ impl Ann {
         Self { folder, user, token: secret.reveal().to_owned(), access }
     }
 
-    fn by_token(&self) -> UserSession {
+    pub(super) fn by_token(&self) -> UserSession {
         UserSession::of_token(&self.access, &self.token).unwrap()
     }
 
@@ -205,5 +205,23 @@ async fn the_key_of_a_gap_obeys_grants_and_masks() {
             expected,
             "{grant}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_comparison_on_an_ungranted_column_reveals_nothing() {
+    for operator in ["lt", "gt"] {
+        let rule = json!({"action": "include", "filter": {"where": {"total": {operator: 99}}}});
+        let server =
+            Server::with_stream(&rows(1), json!({"requireGrants": true, "rules": [rule]})).await;
+        let ann = Ann::new(&["read column public.orders.id"]);
+        let door = server.entered_with(ann.by_token()).await;
+        let (records, closed) = door.connect("orders").await.rest().await;
+        assert_eq!(closed.reason, "rule_not_granted");
+        assert!(records.iter().all(|record| record["pos"].is_null()));
+        let grant = records.last().unwrap()["do"].as_str().unwrap().split('\'').nth(1).unwrap();
+        let ann = Ann::new(&[grant]);
+        let received = server.entered_with(ann.by_token()).await.backlog("").await;
+        assert_eq!(received.len(), usize::from(operator == "lt"));
     }
 }

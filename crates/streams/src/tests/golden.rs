@@ -220,7 +220,7 @@ fn metadata_and_schema_records() {
             "producer": {"name": "highwater", "version": env!("CARGO_PKG_VERSION")},
             "contract": "fb9c7eccd8eadb79",
             "source": {"file": "shop", "topic_id": "00000000-0000-0000-0000-000000000000"},
-            "begin": {"requested": "earliest", "offset": "3"},
+            "begin": {"requested": "earliest", "offset": "3", "history": "incomplete"},
         })
     );
     assert_eq!(

@@ -10,6 +10,7 @@ mod history;
 mod key_changes;
 mod memory;
 mod model;
+mod options;
 mod overlap;
 mod oversize;
 mod renames;

@@ -19,6 +19,8 @@ fn place() -> RecordPosition {
     RecordPosition {
         grants: None,
         vacant: 0,
+        shard: None,
+        snapshots_until: None,
         offset: 1_234_567,
         leader_epoch: 3,
         contract: ContractHash([9; 8]),
@@ -160,6 +162,7 @@ proptest! {
         lanes in proptest::collection::vec((".{0,9}", ".{0,40}", any::<u64>(), any::<u32>()), 0..6),
     ) {
         let place = RecordPosition { grants: Some(u64::MAX), vacant: 300,
+            shard: crate::position::shard::Shard::parse("200/1024"), snapshots_until: Some(i64::MAX),
             offset,
             leader_epoch,
             contract: ContractHash(contract),
@@ -184,4 +187,13 @@ proptest! {
         let token = URL_SAFE_NO_PAD.encode(bytes);
         prop_assert!(sealer().open(&token).is_err());
     }
+}
+
+#[test]
+fn shard_and_snapshot_fields_have_a_stable_layout() {
+    let (shard, snapshots_until) = (crate::position::shard::Shard::parse("1/3"), Some(300));
+    let mut body = Vec::new();
+    let place = RecordPosition { shard, snapshots_until, ..place() };
+    crate::position::token::write_body(&mut body, &place, &DedupState::default());
+    assert!(body.ends_with(&[24, 1, 3, 0xAC, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0]), "{body:?}");
 }

@@ -448,9 +448,12 @@ pub(crate) enum StreamCommand {
     Tail {
         /// The stream name.
         name: String,
-        /// The starting point: earliest, now, a timestamp with a time zone, or a saved pos.
+        /// The starting point: snapshot, earliest, now, a timestamp with a time zone, or a saved pos.
         #[arg(long, default_value = "now")]
         begin: String,
+        /// Print only the keys of shard I out of N, such as 0/4.
+        #[arg(long, value_name = "I/N")]
+        shard: Option<String>,
         /// Exit after this many records that have a position.
         #[arg(long)]
         count: Option<u64>,
@@ -515,6 +518,15 @@ pub(crate) struct StreamAttributes {
     /// Message size in bytes at which a message is sent even if more records are available.
     #[arg(long)]
     pub(crate) buffer_size: Option<u64>,
+    /// Send only what matches: a table pattern, or a filter in JSON. Repeatable. Replaces the rules.
+    #[arg(long, value_name = "FILTER")]
+    pub(crate) include: Vec<String>,
+    /// Leave out what matches: a table pattern, or a filter in JSON. Repeatable. Replaces the rules.
+    #[arg(long, value_name = "FILTER")]
+    pub(crate) exclude: Vec<String>,
+    /// Send JSON columns as JSON, arrays as arrays, and times in RFC 3339.
+    #[arg(long)]
+    pub(crate) typed_values: bool,
     /// Any other attribute, as PATH=VALUE, where VALUE is JSON or a plain string. Repeatable.
     #[arg(long, value_name = "PATH=VALUE")]
     pub(crate) set: Vec<String>,

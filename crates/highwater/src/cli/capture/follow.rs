@@ -35,7 +35,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let begin = arguments.begin.as_deref().unwrap_or("earliest");
     let printing = async {
-        let printed = tail::run(api, output, name, begin, arguments.count, checkpoint).await;
+        let printed = tail::run(api, output, name, begin, None, arguments.count, checkpoint).await;
         printed.map_err(|error| match error.exit {
             Exit::Refused if arguments.begin.is_none() => {
                 error.remedy(format!("{RETRY} with --begin earliest"))

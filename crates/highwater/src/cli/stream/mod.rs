@@ -23,8 +23,9 @@ pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CliErr
         StreamCommand::Patch { attributes, unset } => patch(&api, attributes, unset).await,
         StreamCommand::Delete { name } => delete(&api, name).await,
         StreamCommand::Plan { name, objective } => plan::run(&api, name, objective).await,
-        StreamCommand::Tail { name, begin, count, checkpoint } => {
-            return tail::run(&api, cli.output, name, begin, *count, checkpoint.as_deref()).await;
+        StreamCommand::Tail { name, begin, shard, count, checkpoint } => {
+            let (shard, checkpoint) = (shard.as_deref(), checkpoint.as_deref());
+            return tail::run(&api, cli.output, name, begin, shard, *count, checkpoint).await;
         }
     };
     Ok(report?.print(cli.output)?)
@@ -194,12 +195,31 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CliError> 
         }
         (None, None, _) => {}
     }
+    let included = given.include.iter().map(|filter| rule("include", filter));
+    let excluded = given.exclude.iter().map(|filter| rule("exclude", filter));
+    let rules = included.chain(excluded).collect::<Result<Vec<_>, _>>()?;
+    if !rules.is_empty() {
+        attributes.insert("rules".to_owned(), rules.into());
+    }
+    if given.typed_values {
+        set_at(&mut attributes, "encoding.json.typedValues=true")?;
+    }
     for set in &given.set {
         set_at(&mut attributes, set)?;
     }
     // The output of `stream create` can be used as a file.
     attributes.shift_remove("warnings");
     Ok(attributes)
+}
+
+/// Builds the rule of an `--include` or `--exclude` flag.
+fn rule(action: &str, filter: &str) -> Result<Value, CliError> {
+    let filter = match filter.trim_start().starts_with(['{', '[']) {
+        true => serde_json::from_str(filter)
+            .map_err(|error| CliError::usage(format!("--{action} is not valid JSON: {error}")))?,
+        false => json!({"objectNames": [filter]}),
+    };
+    Ok(json!({"action": action, "filter": filter}))
 }
 
 /// Applies `a.b.c=value` to the attributes, creating intermediate objects as needed.

@@ -37,6 +37,7 @@ struct Tail<'a> {
     /// Position at which the next connection begins: the requested one at first, then the last
     /// printed position.
     begin: String,
+    shard: Option<&'a str>,
     left: Option<u64>,
     checkpoint: Option<&'a Path>,
     /// Formatter for text output. `None` prints the records as raw JSON.
@@ -58,6 +59,7 @@ pub(crate) async fn run(
     output: Output,
     name: &str,
     begin: &str,
+    shard: Option<&str>,
     count: Option<u64>,
     checkpoint: Option<&Path>,
 ) -> Result<(), CliError> {
@@ -72,8 +74,15 @@ pub(crate) async fn run(
     }
     let path = format!("/services/v2/stream/{}", segment(name));
     let lines = (output == Output::Text).then(Lines::default);
-    let mut tail = Tail { api, path, begin, left: count, checkpoint, lines, chunks: String::new() };
-    let mut socket = api.once_started(async || tail.connect().await).await?;
+    let mut tail =
+        Tail { api, path, begin, shard, left: count, checkpoint, lines, chunks: String::new() };
+    let mut socket = match api.once_started(async || tail.connect().await).await {
+        Err(pending) if pending.code == "snapshot_pending" => {
+            output::note(&pending.what);
+            tail.reconnect().await?
+        }
+        connected => connected?,
+    };
     loop {
         if matches!(tail.follow(&mut socket).await?, Ended::Enough) {
             return Ok(());
@@ -86,7 +95,8 @@ pub(crate) async fn run(
 
 impl Tail<'_> {
     async fn connect(&self) -> Result<Socket, CliError> {
-        let path = format!("{}?begin={}", self.path, segment(&self.begin));
+        let mut path = format!("{}?begin={}", self.path, segment(&self.begin));
+        path.extend(self.shard.map(|shard| format!("&shard={}", segment(shard))));
         // The connection is opened separately, so the scheme does not decide on TLS.
         let (_, server) = self.api.url.split_once("://").unwrap_or_default();
         let request = format!("ws://{server}{path}").into_client_request();
@@ -301,7 +311,16 @@ mod tests {
 
     fn tail(api: &Api) -> Tail<'_> {
         let (path, begin) = (String::new(), "now".to_owned());
-        Tail { api, path, begin, left: None, checkpoint: None, lines: None, chunks: String::new() }
+        Tail {
+            api,
+            path,
+            begin,
+            shard: None,
+            left: None,
+            checkpoint: None,
+            lines: None,
+            chunks: String::new(),
+        }
     }
 
     #[test]

@@ -93,8 +93,12 @@ impl Lines {
 fn metadata(record: &Value) -> String {
     let (source, begin) = (&record["source"], &record["begin"]);
     let partition = source.get("partition").map(|p| format!(" partition {p}")).unwrap_or_default();
+    let warning = match begin["history"] == "incomplete" {
+        true => "; older records were deleted, so use --begin snapshot to get every row",
+        false => "",
+    };
     format!(
-        "-- topic {}{partition} from offset {} ({})",
+        "-- topic {}{partition} from offset {} ({}){warning}",
         plain(source.get("file")),
         plain(begin.get("offset")),
         plain(begin.get("requested")),

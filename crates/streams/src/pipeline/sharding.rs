@@ -1,0 +1,140 @@
+//! Decides which part of a change one shard receives.
+
+use std::borrow::Cow;
+
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::rules::Aliases;
+use highwater_cdc::schema::SchemaAction;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::format::redaction::Redaction;
+use crate::position::shard::Shard;
+
+/// The key of a table that has only the database's row id. It is not a column of the images.
+const ROW_ID: &str = "ROWID";
+
+/// A shard's part of a change.
+pub(super) enum Share {
+    Nothing,
+    Whole,
+    Half(Half),
+}
+
+/// One side of an update that moves a key between shards.
+pub(super) struct Half {
+    /// `Delete` in the old key's shard, or `Insert` in the new key's.
+    operation: Operation,
+    other_key: String,
+    /// The new row, with the unchanged values that the old row supplies.
+    completed: Option<Box<RawValue>>,
+}
+
+struct KeyColumn<'a> {
+    name: Cow<'a, str>,
+    old: &'a str,
+    new: &'a str,
+}
+
+/// Returns the part of `change` that `shard` receives. Records without a row reach every shard.
+pub(super) fn share(
+    shard: Shard,
+    change: &ChangeEvent<'_>,
+    redaction: &Redaction,
+    aliases: Option<&Aliases>,
+) -> Share {
+    let [before, after] =
+        [change.envelope.before, change.envelope.after].map(|row| Image::parse(row?));
+    if before.is_none() && after.is_none() {
+        return Share::Whole;
+    }
+    let key = key(change, before.as_ref(), after.as_ref(), aliases);
+    // The shard would reveal a hash of a hidden value.
+    let visible = || {
+        key.iter()
+            .filter(|column| !redaction.hides(change.qualified_table(), aliases, &column.name))
+    };
+    let has_new = shard.owns(visible().map(|column| column.new));
+    let has_moved = key.iter().any(|column| column.old != column.new);
+    let has_old = if has_moved { shard.owns(visible().map(|column| column.old)) } else { has_new };
+    match (has_old, has_new) {
+        (false, false) => Share::Nothing,
+        (true, true) => Share::Whole,
+        (true, false) => Share::Half(Half {
+            operation: Operation::Delete,
+            other_key: object(key.iter().map(|column| (&*column.name, column.new))),
+            completed: None,
+        }),
+        (false, true) => Share::Half(Half {
+            operation: Operation::Insert,
+            other_key: object(key.iter().map(|column| (&*column.name, column.old))),
+            completed: before
+                .zip(after)
+                .and_then(|(before, after)| complete(change, &before, &after)),
+        }),
+    }
+}
+
+/// Reads the key's values from the images, because a record's key ignores the connector's masks.
+fn key<'a>(
+    change: &ChangeEvent<'a>,
+    before: Option<&Image<'a>>,
+    after: Option<&Image<'a>>,
+    aliases: Option<&'a Aliases>,
+) -> Vec<KeyColumn<'a>> {
+    let recorded = change.key.and_then(key_columns).and_then(Image::parse);
+    let description = aliases.and_then(|aliases| aliases.description.as_ref());
+    let names: Vec<Cow<'a, str>> = match &recorded {
+        Some(key) => key.0.iter().map(|(name, _)| name.clone()).collect(),
+        None => {
+            description.into_iter().flat_map(|table| table.key_columns()).map(Cow::from).collect()
+        }
+    };
+    let column = |name: Cow<'a, str>| {
+        let old = before.and_then(|row| row.value(&name));
+        let new = after.filter(|_| !change.lacks(&name)).and_then(|row| row.value(&name));
+        let fallback = recorded.as_ref().filter(|_| name == ROW_ID || change.lacks(&name));
+        let new = new.or(old).or_else(|| fallback?.value(&name))?;
+        Some(KeyColumn { name, old: old.unwrap_or(new), new })
+    };
+    names.into_iter().filter_map(column).collect()
+}
+
+fn complete(
+    change: &ChangeEvent<'_>,
+    before: &Image<'_>,
+    after: &Image<'_>,
+) -> Option<Box<RawValue>> {
+    let sent = after.0.iter().map(|(name, value)| (&**name, *value));
+    let kept = change.states.unchanged.iter().filter_map(|name| {
+        // Equal values are placeholders.
+        let old = before.value(name).filter(|old| after.value(name) != Some(old))?;
+        Some((name.as_str(), old))
+    });
+    RawValue::from_string(object(sent.filter(|(name, _)| !change.lacks(name)).chain(kept))).ok()
+}
+
+fn object<'a>(columns: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let members = columns.map(|(name, json)| format!("{}:{json}", Value::from(name)));
+    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+}
+
+impl Half {
+    /// Returns the delete or insert that replaces `update`.
+    pub(super) fn of<'a>(&'a self, update: &ChangeEvent<'a>) -> ChangeEvent<'a> {
+        let other_key = Some(self.other_key.as_bytes());
+        let mut half = ChangeEvent { operation: self.operation, other_key, ..update.clone() };
+        half.envelope.after = self.completed.as_deref();
+        if let Some(row) = half.envelope.after.and_then(Image::parse) {
+            half.envelope.before = None;
+            half.states.unchanged.retain(|name| row.value(name).is_none());
+        }
+        half
+    }
+}
+
+/// Returns true for DDL that gives a table another key, and so assigns its rows to other shards.
+pub(super) fn changes_key(change: &ChangeEvent<'_>) -> bool {
+    let Ok(Some(ddl)) = change.schema_change() else { return false };
+    ddl.actions.iter().any(|action| matches!(action, SchemaAction::KeyChanged { .. }))
+}

@@ -1,0 +1,70 @@
+//! Checks a stream's masks and rules against its tables and its source (rule U5 in
+//! `docs/reference/invariants.md`).
+
+use std::time::Duration;
+
+use highwater_cdc::rules::{self, OldValues, Warning};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::config::OldValuesOf;
+use crate::resource::Resource;
+use crate::source::schema_cache::SchemaCache;
+
+/// The time for which a source's answer is reused, so that status requests cannot load its database.
+const CACHE_TIME: Duration = Duration::from_secs(2);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+struct SourceAnswer {
+    received: Instant,
+    /// `None` if the source did not answer.
+    tables: Option<Vec<OldValues>>,
+}
+
+/// The checker of one stream's rules and masks.
+#[derive(Default)]
+pub(crate) struct Checker(Mutex<Option<SourceAnswer>>);
+
+impl Checker {
+    pub(crate) async fn warnings(
+        &self,
+        resource: &Resource,
+        schemas: &SchemaCache,
+        old_values_of: &OldValuesOf,
+    ) -> Vec<Warning> {
+        let Resource { rules, masks, .. } = resource;
+        if masks.is_empty() && rules.is_empty() {
+            return Vec::new();
+        }
+        let source = resource.source();
+        let tables = match schemas.tables_of(&source).await {
+            Ok(Some(tables)) => tables,
+            Ok(None) => return Vec::new(),
+            Err(error) => {
+                let what = format!("the masks and rules could not be checked: {error}");
+                return vec![Warning::new(Warning::UNMATCHED, what)];
+            }
+        };
+        let mut warnings = rules::warnings(rules, masks, &tables);
+        if rules.tests_columns() {
+            match self.old_values(source.topic, old_values_of).await {
+                Some(partial) => warnings.extend(rules.undecidable(&tables, &partial)),
+                None => {
+                    let what = "the source did not answer, so it is unknown whether it logs the old \
+                                values that the rules need";
+                    warnings.push(Warning::new(Warning::UNDECIDABLE, what.to_owned()));
+                }
+            }
+        }
+        warnings
+    }
+
+    async fn old_values(&self, topic: String, ask: &OldValuesOf) -> Option<Vec<OldValues>> {
+        let mut last = self.0.lock().await;
+        if last.as_ref().is_none_or(|answer| answer.received.elapsed() >= CACHE_TIME) {
+            let report = timeout(SOURCE_TIMEOUT, ask(topic)).await.ok().flatten();
+            *last = Some(SourceAnswer { received: Instant::now(), tables: report });
+        }
+        last.as_ref()?.tables.clone()
+    }
+}
