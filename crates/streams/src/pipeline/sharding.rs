@@ -57,22 +57,16 @@ pub(super) fn share(
     let has_new = shard.owns(visible().map(|column| column.new));
     let has_moved = key.iter().any(|column| column.old != column.new);
     let has_old = if has_moved { shard.owns(visible().map(|column| column.old)) } else { has_new };
-    match (has_old, has_new) {
-        (false, false) => Share::Nothing,
-        (true, true) => Share::Whole,
-        (true, false) => Share::Half(Half {
-            operation: Operation::Delete,
-            other_key: object(key.iter().map(|column| (&*column.name, column.new))),
-            completed: None,
-        }),
-        (false, true) => Share::Half(Half {
-            operation: Operation::Insert,
-            other_key: object(key.iter().map(|column| (&*column.name, column.old))),
-            completed: before
-                .zip(after)
-                .and_then(|(before, after)| complete(change, &before, &after)),
-        }),
+    if has_old == has_new {
+        return if has_new { Share::Whole } else { Share::Nothing };
     }
+    let other_key =
+        key.iter().map(|column| (&*column.name, if has_new { column.old } else { column.new }));
+    Share::Half(Half {
+        operation: if has_new { Operation::Insert } else { Operation::Delete },
+        other_key: object(other_key),
+        completed: before.zip(after).and_then(|(before, after)| complete(change, &before, &after)),
+    })
 }
 
 /// Reads the key's values from the images, because a record's key ignores the connector's masks.
@@ -124,9 +118,12 @@ impl Half {
     pub(super) fn of<'a>(&'a self, update: &ChangeEvent<'a>) -> ChangeEvent<'a> {
         let other_key = Some(self.other_key.as_bytes());
         let mut half = ChangeEvent { operation: self.operation, other_key, ..update.clone() };
-        half.envelope.after = self.completed.as_deref();
-        if let Some(row) = half.envelope.after.and_then(Image::parse) {
-            half.envelope.before = None;
+        let completed = self.completed.as_deref();
+        match self.operation {
+            Operation::Insert => (half.envelope.before, half.envelope.after) = (None, completed),
+            _ => half.envelope.after = None,
+        }
+        if let Some(row) = completed.and_then(Image::parse) {
             half.states.unchanged.retain(|name| row.value(name).is_none());
         }
         half
