@@ -9,6 +9,5 @@ mod writer;
 
 pub(crate) use deletes::{read_deletes, write_deletes};
 pub(crate) use reader::RowReader;
-pub(crate) use value::row_bytes;
-pub use value::{Row, Value};
+pub(crate) use value::{Row, Value, row_bytes};
 pub(crate) use writer::DataWriter;

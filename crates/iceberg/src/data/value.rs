@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 /// One value. Widening a column's type never changes the representation of its values.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub(crate) enum Value {
     /// SQL's NULL.
     Null,
     /// A `boolean`.
@@ -22,7 +22,7 @@ pub enum Value {
 }
 
 /// One value for each field of a schema, in the schema's order.
-pub type Row = Vec<Value>;
+pub(crate) type Row = Vec<Value>;
 
 impl From<&str> for Value {
     fn from(text: &str) -> Self {

@@ -86,7 +86,7 @@ impl Mirror {
         if plan.loses_key {
             self.truncate()?;
         }
-        self.writer.alter(plan.schema, plan.key, &Default::default())?;
+        self.writer.alter(plan.schema, plan.key, &[])?;
         self.checkpoint.mapping = plan.mapping;
         self.checkpoint.generation = Some(generation);
         self.layout = Some(Arc::clone(layout));

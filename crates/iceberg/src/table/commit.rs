@@ -1,7 +1,5 @@
 //! Commits a writer's changes exactly once, despite conflicts and lost answers.
 
-use std::collections::BTreeMap;
-
 use super::TableWriter;
 use super::manifests::{Purpose, Staged};
 use super::rebase::{MovedRows, rebase};
@@ -35,7 +33,7 @@ impl TableWriter {
             if self.contents.options.rewrite_files {
                 let mut ids = self.contents.files.ids();
                 ids.retain(|id| !self.contents.files.data[id].deleted.is_empty());
-                self.contents.rewrite(&ids, &BTreeMap::new())?;
+                self.contents.rewrite(&ids, &[])?;
             }
             match self.attempt(properties.clone(), Purpose::Changes)? {
                 Outcome::Committed => {

@@ -1,18 +1,24 @@
 //! The rows of a table: appends them to files, finds them by hash, and rewrites files.
 
-use std::collections::BTreeMap;
-
 use super::TableOptions;
 use super::files::{Files, Location, TrackedFile};
 use crate::data::{DataWriter, Row, Value};
 use crate::error::Result;
-use crate::format::Schema;
+use crate::format::{Field, Schema};
 use crate::index::{Entry, Identity, Merge, Runs};
 use crate::maintenance::FileNames;
 use crate::storage::Storage;
 
 /// Limits files whose rows compress to almost nothing.
 const MAX_FILE_ROWS: u32 = 1 << 24;
+
+/// Fills a new field from the field that it replaces, for a type change that Iceberg does not allow.
+pub(crate) struct Conversion {
+    pub(crate) from: Field,
+    /// The id of the new field.
+    pub(crate) to: i32,
+    pub(crate) convert: Box<dyn Fn(Value) -> Value>,
+}
 
 /// The data file that receives new rows.
 pub(super) struct Output {
@@ -130,27 +136,35 @@ impl Contents {
         index.flush(merge)
     }
 
-    /// Moves the live rows of some files to new ones, and sets the fields that `fill` names.
-    pub(super) fn rewrite(&mut self, ids: &[u32], fill: &BTreeMap<i32, Value>) -> Result<()> {
+    /// Moves the live rows of some files to new ones.
+    pub(super) fn rewrite(&mut self, ids: &[u32], conversions: &[Conversion]) -> Result<()> {
         self.close_output()?;
+        let mut sources = Vec::new();
+        let mut converters = Vec::new();
+        for field in &self.schema.fields {
+            let conversion = conversions.iter().find(|conversion| conversion.to == field.id);
+            sources.push(conversion.map_or(field, |conversion| &conversion.from).clone());
+            converters.push(conversion.map(|conversion| &conversion.convert));
+        }
         for id in ids {
             let Some(file) = self.files.data.get_mut(id).filter(|file| !file.is_empty()) else {
                 continue;
             };
-            let mut reader = file.open(&self.storage, &self.schema.fields)?;
+            let mut reader = file.open(&self.storage, &sources)?;
             let live = file.live_rows();
             file.delete_all();
             for position in live {
                 let row = reader.read(position)?;
-                if fill.is_empty() {
+                if conversions.is_empty() {
                     self.append(row)?;
-                } else {
-                    let cells = self.schema.fields.iter().zip(row);
-                    let filled: Row = cells
-                        .map(|(field, value)| fill.get(&field.id).unwrap_or(value).clone())
-                        .collect();
-                    self.append(&filled)?;
+                    continue;
                 }
+                let converted =
+                    row.iter().zip(&converters).map(|(value, converter)| match converter {
+                        Some(convert) => convert(value.clone()),
+                        None => value.clone(),
+                    });
+                self.append(&converted.collect::<Row>())?;
             }
         }
         self.close_output()

@@ -1,6 +1,5 @@
 //! Runs a table's maintenance between its commits.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::TableWriter;
@@ -68,7 +67,7 @@ impl TableWriter {
         }
         self.refresh()?;
         let ids = self.files_to_compact(activity);
-        self.contents.rewrite(&ids, &BTreeMap::new())?;
+        self.contents.rewrite(&ids, &[])?;
         match self.attempt(Properties::new(), Purpose::Compaction)? {
             Outcome::Committed => self.counts.files_compacted += ids.len() as u64,
             // The other engine has probably done the same work, so this result is discarded.

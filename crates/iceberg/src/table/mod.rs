@@ -15,7 +15,8 @@ mod sweep;
 mod tests;
 mod writer;
 
+pub(crate) use contents::Conversion;
 pub(crate) use options::{Counts, TableOptions};
-pub(crate) use scan::{Scan, scan};
+pub(crate) use scan::scan;
 pub(crate) use sweep::SnapshotEnd;
 pub(crate) use writer::TableWriter;

@@ -14,7 +14,7 @@ pub(super) enum MovedRows {
     ByIdentity,
     /// The key has changed, so it may not tell a deleted row from a live one.
     ByAllColumns,
-    /// The table was truncated.
+    /// The table was truncated, or rewritten as a whole.
     All,
 }
 

@@ -1,10 +1,9 @@
 //! Accepts the changes of one table.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::batch::{Batch, Change, HashedRow, inherit};
-use super::contents::Contents;
+use super::contents::{Contents, Conversion};
 use super::files::{Files, TrackedFile};
 use super::maintain::Maintenance;
 use super::rebase::MovedRows;
@@ -93,10 +92,6 @@ impl TableWriter {
     /// Returns the field ids of the key, or none for a table without a key.
     pub(crate) fn key(&self) -> &[i32] {
         &self.key
-    }
-
-    pub(crate) fn has_changes(&self) -> bool {
-        self.has_changes
     }
 
     /// Estimates the memory that `flush` would release.
@@ -225,12 +220,12 @@ impl TableWriter {
         Ok(SnapshotEnd::Complete)
     }
 
-    /// Changes the schema and the key. `defaults` has values for the existing rows, by field id.
+    /// Changes the schema and the key. Any conversion rewrites the whole table.
     pub(crate) fn alter(
         &mut self,
         mut schema: Schema,
         key: Vec<i32>,
-        defaults: &BTreeMap<i32, Value>,
+        conversions: &[Conversion],
     ) -> Result<()> {
         schema.schema_id = self.schema().schema_id;
         if schema == *self.schema() && key == self.key {
@@ -256,18 +251,16 @@ impl TableWriter {
             self.contents.index = None;
             self.moved_rows = self.moved_rows.max(MovedRows::ByAllColumns);
         }
-        let mut fill = defaults.clone();
-        fill.retain(|id, value| *value != Value::Null && self.schema().field(*id).is_none());
         self.contents.schema = schema;
         self.contents.identity = identity;
         self.key = key;
         self.has_changes = true;
-        if fill.is_empty() {
+        if conversions.is_empty() {
             return Ok(());
         }
-        // Format version 2 has no default values.
+        self.moved_rows = MovedRows::All;
         self.contents
-            .rewrite(&self.contents.files.ids(), &fill)
+            .rewrite(&self.contents.files.ids(), conversions)
             .map_err(|error| self.explain(error))
     }
 

@@ -29,11 +29,25 @@ fn a_row_deleted_before_a_key_was_added_is_found_after_an_outside_compaction() {
         let lake = Lake::with_key(&[]);
         let mut writer = lake.write([row(1, "a"), row(1, "b")]);
         writer.delete(row(1, deleted)).unwrap();
-        writer.alter(writer.schema().clone(), vec![1], &[].into()).unwrap();
+        writer.alter(writer.schema().clone(), vec![1], &[]).unwrap();
         lake.compact_outside();
         commit(&mut writer);
         assert_eq!(lake.rows(), [row(1, kept)]);
     }
+}
+
+#[test]
+fn an_outside_delete_file_for_several_data_files_is_split() {
+    let lake = Lake::with_key(&[1]);
+    lake.write((0..3).map(|id| row(id, "a")));
+    let mut writer = lake.write((3..6).map(|id| row(id, "a")));
+    writer.delete(row(1, "")).unwrap();
+    writer.flush().unwrap();
+    lake.delete_first_rows_outside();
+    commit(&mut writer);
+    assert_eq!(lake.rows(), [2, 4, 5].map(|id| row(id, "a")));
+    assert_eq!(lake.summary("total-delete-files"), 2);
+    assert_eq!(lake.summary("total-position-deletes"), 3);
 }
 
 #[test]
@@ -51,21 +65,15 @@ fn a_replaced_writer_neither_commits_nor_deletes_newer_files() {
 fn a_rollback_stops_the_writer_until_it_is_undone() {
     let lake = Lake::with_key(&[1]);
     let current = || lake.table().metadata.current_snapshot().unwrap().snapshot_id;
-    let set_current = |id: i64| {
-        lake.edit_metadata(|metadata| {
-            metadata["current-snapshot-id"] = id.into();
-            metadata["refs"]["main"]["snapshot-id"] = id.into();
-        });
-    };
     lake.write([row(1, "a")]);
     let first = current();
     let mut writer = lake.write([row(2, "b")]);
     let second = current();
-    set_current(first);
+    lake.set_current(first);
     assert_eq!(code(writer.commit(Properties::new())), "ICEBERG_ROLLED_BACK");
     lake.compact_outside();
     assert_eq!(code(lake.open(lake.options())), "ICEBERG_ROLLED_BACK");
-    set_current(second);
+    lake.set_current(second);
     lake.write([row(3, "c")]);
     assert_eq!(lake.rows().len(), 3);
 }
@@ -132,7 +140,8 @@ fn the_stored_state_has_the_format_of_version_1() {
     let keys = BASE64_STANDARD.encode(lake.storage().read(path).unwrap());
     let expected = concat!(
         r#"{"version":1,"epoch":1,"snapshot":"ID","sequence":2,"key":[],"confirmed_keys":"#,
-        r#"[GOLD],"keys_lost":false}"#
+        r#"[{"path":"+LLTf60neDO7YKZYOOUckwEAAAAAAAAA","checksum":1418851811}],"#,
+        r#""keys_lost":false}"#
     );
     assert_eq!(text.replace(path, &keys).replace(&state.snapshot, "ID"), expected);
     *text = text.replace(r#""version":1"#, r#""version":2"#);

@@ -126,6 +126,13 @@ impl Lake {
         self.overwrite(&path, metadata.to_string().into_bytes());
     }
 
+    pub(super) fn set_current(&self, snapshot_id: i64) {
+        self.edit_metadata(|metadata| {
+            metadata["current-snapshot-id"] = snapshot_id.into();
+            metadata["refs"]["main"]["snapshot-id"] = snapshot_id.into();
+        });
+    }
+
     pub(super) fn overwrite(&self, path: &str, content: Vec<u8>) {
         self.storage().delete(path).unwrap();
         self.storage().write(path, content).unwrap();
@@ -133,28 +140,45 @@ impl Lake {
 
     /// Moves all rows to one file in another order. Like Spark, leaves the delete files behind.
     pub(super) fn compact_outside(&self) {
+        let rows = self.rows().into_iter().rev();
+        self.replace_outside(Content::Data, &self.table().metadata.schema().fields, rows);
+    }
+
+    /// Deletes the first row of every data file, in one delete file.
+    pub(super) fn delete_first_rows_outside(&self) {
+        let fields = [
+            Field::new(DELETE_FILE_PATH_ID, "file_path", Type::String, true),
+            Field::new(DELETE_POS_ID, "pos", Type::Long, true),
+        ];
+        let rows = self.paths("data").into_iter().map(|path| vec![path.into(), Value::Integer(0)]);
+        self.replace_outside(Content::PositionDeletes, &fields, rows);
+    }
+
+    /// Replaces all files of one kind with a new one.
+    fn replace_outside(&self, kind: Content, fields: &[Field], rows: impl Iterator<Item = Row>) {
+        let content =
+            if kind == Content::Data { ManifestContent::Data } else { ManifestContent::Deletes };
         let table = self.table();
         let metadata = &table.metadata;
         let Some(parent) = metadata.current_snapshot() else { return };
         let snapshot_id = Snapshot::new_id();
         let sequence_number = metadata.last_sequence_number + 1;
         let path = metadata.path(&format!("data/outside-{snapshot_id}.parquet"));
-        let mut writer =
-            DataWriter::create(self.storage(), path, &metadata.schema().fields).unwrap();
-        self.rows().iter().rev().for_each(|row| writer.write(row).unwrap());
+        let mut writer = DataWriter::create(self.storage(), path, fields).unwrap();
+        rows.for_each(|row| writer.write(&row).unwrap());
         let entry = ManifestEntry {
             status: Status::Added,
             snapshot_id,
             sequence_number: parent.sequence_number,
             file_sequence_number: sequence_number,
-            data_file: writer.finish().unwrap(),
+            data_file: DataFile { content: kind, ..writer.finish().unwrap() },
         };
         let path = metadata.path(&format!("metadata/outside-{snapshot_id}.avro"));
         let header = NewManifest {
             path: &path,
             schema: metadata.schema(),
             partition_spec_id: 0,
-            content: ManifestContent::Data,
+            content,
             snapshot_id,
             sequence_number,
         };
@@ -163,7 +187,7 @@ impl Lake {
 
         let mut list =
             decode_manifest_list(&self.storage().read(&parent.manifest_list).unwrap()).unwrap();
-        list.retain(|manifest| manifest.content == ManifestContent::Deletes);
+        list.retain(|manifest| manifest.content != content);
         list.push(manifest.file);
         let snapshot = Snapshot {
             snapshot_id,

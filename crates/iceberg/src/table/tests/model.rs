@@ -1,17 +1,14 @@
 //! Compares a table with a list of rows, under random changes, restarts and failures.
 
-use std::collections::BTreeMap;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::lake::{Fault, Lake, schema, sorted};
-use crate::catalog::Catalog;
 use crate::data::{Row, Value};
 use crate::error::Result;
-use crate::format::{Field, MAIN_BRANCH, Type};
-use crate::table::{SnapshotEnd, TableOptions, TableWriter, scan};
+use crate::format::{Field, Type};
+use crate::table::{Conversion, SnapshotEnd, TableOptions, TableWriter};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -31,9 +28,9 @@ enum Step {
     Truncate,
     BeginSnapshot,
     EndSnapshot,
-    AddColumn {
-        default: Option<i64>,
-    },
+    AddColumn,
+    /// Replaces the first column, which may be the key.
+    ConvertColumn,
     DropColumn,
     ToggleKey,
     Flush,
@@ -55,8 +52,7 @@ fn round() -> impl Strategy<Value = Round> {
         16 => (0..99_usize, optional(12), optional(3)).prop_map(|(pick, id, value)| Step::Update { pick, id, value }),
         6 => (0..99_usize).prop_map(|pick| Step::Delete { pick }),
         8 => select(vec![Step::BeginSnapshot, Step::EndSnapshot, Step::Flush, Step::CompactOutside]),
-        1 => optional(2).prop_map(|default| Step::AddColumn { default }),
-        2 => select(vec![Step::Truncate, Step::DropColumn, Step::ToggleKey]),
+        4 => select(vec![Step::AddColumn, Step::ConvertColumn, Step::Truncate, Step::DropColumn, Step::ToggleKey]),
     ];
     let fault = select(vec![
         Fault::None,
@@ -78,7 +74,7 @@ struct Model {
     rows: Vec<Row>,
     /// The rows from before a running snapshot that are still visible.
     stale: Vec<Row>,
-    added_columns: i32,
+    alterations: i32,
 }
 
 impl Model {
@@ -133,7 +129,7 @@ impl Model {
             Step::CompactOutside => lake.compact_outside(),
             // The model does not predict how long stale rows stay visible in this case.
             _ if self.rows.is_empty() && !self.stale.is_empty() => {}
-            Step::AddColumn { .. } | Step::DropColumn | Step::ToggleKey => {
+            Step::AddColumn | Step::ConvertColumn | Step::DropColumn | Step::ToggleKey => {
                 self.alter(step, writer)?
             }
         }
@@ -142,16 +138,25 @@ impl Model {
 
     fn alter(&mut self, step: &Step, writer: &mut TableWriter) -> Result<()> {
         let mut schema = writer.schema().clone();
-        let mut defaults = BTreeMap::new();
+        let mut conversions = Vec::new();
+        self.alterations += 1;
+        let id = 2 + self.alterations;
+        let new_field = Field::new(id, format!("c{id}"), Type::Int, false);
         let had_key = self.has_key;
         let rows = self.rows.iter_mut().chain(&mut self.stale);
         match *step {
-            Step::AddColumn { default } => {
-                let id = 3 + self.added_columns;
-                self.added_columns += 1;
-                schema.fields.push(Field::new(id, format!("c{id}"), Type::Int, false));
-                defaults.insert(id, default.map_or(Value::Null, Value::Integer));
-                rows.for_each(|row| row.push(defaults[&id].clone()));
+            Step::AddColumn => {
+                schema.fields.push(new_field);
+                rows.for_each(|row| row.push(Value::Null));
+            }
+            Step::ConvertColumn => {
+                let convert = |value| match value {
+                    Value::Integer(number) => Value::Integer(number + 1),
+                    other => other,
+                };
+                rows.for_each(|row| row[0] = convert(row[0].clone()));
+                let from = std::mem::replace(&mut schema.fields[0], new_field);
+                conversions.push(Conversion { from, to: id, convert: Box::new(convert) });
             }
             Step::DropColumn if schema.fields.len() > 2 => {
                 schema.fields.remove(1);
@@ -169,11 +174,12 @@ impl Model {
             }
             _ => return Ok(()),
         }
-        if !(had_key && self.has_key) {
+        if !(had_key && self.has_key && conversions.is_empty()) {
             self.stale.clear();
         }
         schema.fields[0].kind = Type::Long;
-        writer.alter(schema, if self.has_key { vec![1] } else { Vec::new() }, &defaults)
+        let key = Vec::from_iter(self.has_key.then_some(schema.fields[0].id));
+        writer.alter(schema, key, &conversions)
     }
 
     fn visible(&self) -> Vec<Row> {
@@ -222,11 +228,9 @@ fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usi
         assert_eq!(lake.rows(), model.visible(), "after round {number}");
     }
 
-    let mut metadata = lake.table().metadata;
-    for snapshot in metadata.snapshots.clone() {
-        metadata.refs.get_mut(MAIN_BRANCH).unwrap().snapshot_id = snapshot.snapshot_id;
-        assert_eq!(metadata.current_snapshot(), Some(&snapshot));
-        let rows = scan(lake.storage(), &metadata).unwrap().collect::<Result<Vec<_>>>().unwrap();
+    for snapshot in lake.table().metadata.snapshots {
+        lake.set_current(snapshot.snapshot_id);
+        let rows = lake.rows();
         let total = |name| snapshot.summary.get(name).map(|text| text.parse::<usize>().unwrap());
         if let (Some(records), Some(deletes)) =
             (total("total-records"), total("total-position-deletes"))

@@ -11,7 +11,7 @@ use crate::format::{Field, Type};
 
 /// Returns the sorted keys of the rows that PyIceberg finds with each filter.
 fn keys_where(lake: &Lake, filters: &[String]) -> Vec<Vec<i64>> {
-    let mut reader = Command::new("python3")
+    let reader = Command::new("python3")
         .args(["-m", "testing.support.iceberg_readers"])
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
         .stdin(Stdio::piped())
@@ -77,7 +77,7 @@ fn pyiceberg_finds_the_extremes_of_every_type_also_after_widening() {
     widened.fields[0].kind = Type::Long;
     widened.fields[2].kind = Type::Double;
     widened.fields[4] = Field::new(5, "renamed", decimal(20), false);
-    writer.alter(widened, vec![1], &[].into()).unwrap();
+    writer.alter(widened, vec![1], &[]).unwrap();
     commit(&mut writer);
 
     let text = "é".repeat(30);
