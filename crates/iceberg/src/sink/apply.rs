@@ -2,12 +2,14 @@
 //!
 //! The ledger follows every record, including those that a table has already committed.
 
+mod ddl;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_cdc::apply::{Descriptions, ROW_ID, dialect_of, row_id};
+use highwater_cdc::apply::{Descriptions, dialect_of, row_id};
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::schema::{CHANGES_REPLACED, SchemaAction, SchemaChange};
+use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
     ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TableDescription, TableKey, schema_topic,
@@ -23,8 +25,6 @@ use crate::table::SnapshotEnd;
 
 pub(super) struct Applier {
     pub(super) lake: Lake,
-    /// The table without a key that is being read again. Until that ends, it has its rows twice.
-    pub(super) doubled: Option<String>,
     context: Arc<dyn SinkContext>,
     runtime: Handle,
     descriptions: Descriptions,
@@ -52,7 +52,7 @@ impl Applier {
     pub(super) fn new(lake: Lake, context: Arc<dyn SinkContext>, runtime: Handle) -> Self {
         Self {
             lake,
-            doubled: None,
+
             context,
             runtime,
             descriptions: Descriptions::default(),
@@ -66,9 +66,6 @@ impl Applier {
     }
 
     pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {
-        if event.operation != Operation::SnapshotRow && self.doubled == event.table {
-            self.doubled = None;
-        }
         let change = event.qualified_table().map(|table| Change { record, event, table });
         match (event.operation, change) {
             // The snapshot that follows has the effect of those changes.
@@ -150,6 +147,10 @@ impl Applier {
             ledger.entry(change.table).note(Defect::Skipped, change.record.offset);
         }
         self.register(change, &layout)?;
+        if let Some(root) = layout.description.identity.parents.last() {
+            self.layouts.remove(&root.table);
+            self.lake.split(root)?;
+        }
         self.layouts.insert(change.table.to_owned(), Arc::clone(&layout));
         Ok(layout)
     }
@@ -159,6 +160,7 @@ impl Applier {
         self.lake.open(change.table, Some(layout))?;
         let entry = self.lake.state.ledger.entry(change.table);
         entry.table_id.clone_from(&layout.description.identity.id);
+        entry.is_split = false;
         if std::mem::take(&mut entry.is_removed) {
             entry.defects.retain(|_, offset| *offset >= change.record.offset);
         }
@@ -246,8 +248,6 @@ impl Applier {
         let Some(mirror) = mirror else { return Ok(()) };
         mirror.writer.begin_snapshot()?;
         mirror.empty_snapshot = Some(change.record.offset);
-        let is_doubled = mirror.checkpoint.has_rows && mirror.writer.key().is_empty();
-        self.doubled = is_doubled.then(|| change.table.to_owned());
         Ok(())
     }
 
@@ -262,84 +262,12 @@ impl Applier {
         };
         mirror.settle(entry, offset, counts)?;
         mirror.empty_snapshot = None;
-        // Without a key, the old rows would remain as duplicates.
+        // Without a key, the old version of a changed row would remain beside the new one.
         if !entry.end_snapshot(offset) && !mirror.writer.key().is_empty() {
             mirror.writer.cancel_snapshot()?;
         } else if matches!(mirror.writer.end_snapshot()?, SnapshotEnd::KeysLost) {
             entry.note(Defect::Skipped, offset);
         }
         Ok(())
-    }
-
-    fn alter(&mut self, change: Change<'_>) -> Result<()> {
-        let ddl = change
-            .event
-            .schema_change()
-            .map_err(|_| bad_record("its schema change is not readable"))?;
-        // Without a structured change, the next row shows the new columns.
-        let Some(ddl) = ddl else { return Ok(()) };
-        let change = Change { table: &ddl.table, ..change };
-        self.layouts.remove(change.table);
-        self.note_departed_rows(change, &ddl);
-        if ddl.columns.is_empty() {
-            return Ok(());
-        }
-        let description =
-            self.describe(change, Some(ddl.version))?.unwrap_or_else(|| ddl.description());
-        if ddl.actions.contains(&SchemaAction::TableDropped) {
-            // The rows of a rebuilt table stay visible until its replacement has been read.
-            return if description.identity.is_rebuilt || ddl.is_displaced {
-                Ok(())
-            } else {
-                self.remove(change, &ddl)
-            };
-        }
-        let (dialect, mirror) = (change.dialect(), self.lake.mirrors.get(change.table));
-        let has_row_id = dialect == Some(Dialect::Oracle)
-            && mirror.is_some_and(|mirror| mirror.writer.schema().field_named(ROW_ID).is_some());
-        let layout = Arc::new(Layout::new(description, dialect, has_row_id));
-        self.register(change, &layout)?;
-        self.admit(change, Some(&layout))?;
-        for action in &ddl.actions {
-            if let SchemaAction::TableRenamed { from } = action {
-                self.remove(Change { table: from, ..change }, &ddl)?;
-                self.note_unfilled(change);
-            }
-        }
-        Ok(())
-    }
-
-    fn note_unfilled(&mut self, change: Change<'_>) {
-        let entry = self.lake.state.ledger.tables.get_mut(change.table);
-        if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
-            entry.note(Defect::Unfilled, change.record.offset);
-        }
-    }
-
-    /// Reports a partitioned table that still has the rows of a detached or dropped partition.
-    fn note_departed_rows(&mut self, change: Change<'_>, ddl: &SchemaChange) {
-        for action in &ddl.actions {
-            let root = match action {
-                SchemaAction::PartitionDetached { parents } => parents.last(),
-                SchemaAction::TableDropped => ddl.parents.last(),
-                _ => None,
-            };
-            if let Some(root) = root {
-                self.note_unfilled(Change { table: &root.table, ..change });
-            }
-        }
-    }
-
-    /// Empties the copy of a table that was dropped or renamed, unless another table has its name.
-    fn remove(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
-        self.layouts.remove(change.table);
-        self.lake.open(change.table, None)?;
-        let entry = self.lake.state.ledger.entry(change.table);
-        if entry.table_id.is_some() && entry.table_id != ddl.table_id {
-            return Ok(());
-        }
-        entry.is_removed = true;
-        let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
-        mirror.map_or(Ok(()), Mirror::truncate)
     }
 }

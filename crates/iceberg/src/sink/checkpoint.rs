@@ -128,7 +128,7 @@ mod tests {
             "pass":"p","topic":"shop","topic_id":"i","next_offset":9,
             "last_record":{"offset":8,"timestamp":5},"generation":"0000000000000007",
             "lane_marks":{"pg":["0/1",2,0]},"tables":{"s.t":{"table_id":"t","commits":2,
-            "is_removed":false,"snapshot_from":3,"defects":{"skipped":4}}}}"#,
+            "is_removed":false,"is_split":false,"snapshot_from":3,"defects":{"skipped":4}}}}"#,
         );
     }
 }

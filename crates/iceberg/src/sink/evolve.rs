@@ -7,8 +7,9 @@ use highwater_connector::{Column, name_part};
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
-use super::value::iceberg_type;
+use super::value::{convert, iceberg_type, is_convertible};
 use crate::format::{Field, Schema, Type};
+use crate::table::Conversion;
 
 /// The stored link between a source table's columns and an Iceberg table's fields.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -39,10 +40,23 @@ pub(super) struct Plan {
     pub(super) schema: Schema,
     pub(super) key: Vec<i32>,
     pub(super) mapping: Mapping,
+    pub(super) conversions: Vec<Conversion>,
     /// Whether the existing rows lack values that the source has.
     pub(super) loses_values: bool,
     /// Whether the existing rows lack a column of the key, so that no change could find them.
     pub(super) loses_key: bool,
+}
+
+impl Plan {
+    /// Returns a new field of another type, which gets the values of `field`.
+    fn replace(&mut self, field: &Field, kind: Type) -> Field {
+        self.mapping.last_field += 1;
+        let new = Field::new(self.mapping.last_field, &field.name, kind.clone(), false);
+        let old_kind = field.kind.clone();
+        let convert = Box::new(move |value| convert(value, &old_kind, &kind));
+        self.conversions.push(Conversion { from: field.clone(), to: new.id, convert });
+        new
+    }
 }
 
 pub(super) struct Planner<'a> {
@@ -70,6 +84,7 @@ impl Planner<'_> {
                 last_field: self.mapping.last_field,
                 ..Mapping::default()
             },
+            conversions: Vec::new(),
             loses_values: false,
             loses_key: false,
         };
@@ -142,19 +157,25 @@ impl Planner<'_> {
         };
         let is_key = column.key && !self.is_history;
         let may_require = is_key && !column.nullable && !matches!(kind, Type::Float | Type::Double);
-        let mut field =
-            match old.and_then(|old| self.fields.iter().find(|field| field.id == old.field)) {
-                Some(field) if field.kind.widens_to(&kind) => Field { kind, ..field.clone() },
-                Some(field) if kind != Type::Float && kind.widens_to(&field.kind) => field.clone(),
-                _ => {
-                    let returns = self.is_same_table()
-                        && column.id.as_ref().is_some_and(|id| self.mapping.withheld.contains(id));
-                    plan.loses_values |= !self.is_history && (old.is_some() || returns || is_key);
-                    plan.loses_key |= is_key;
-                    plan.mapping.last_field += 1;
-                    Field::new(plan.mapping.last_field, &column.name, kind, self.fields.is_empty())
-                }
-            };
+        let mut field = match old
+            .and_then(|old| self.fields.iter().find(|field| field.id == old.field))
+        {
+            Some(field) if field.kind.widens_to(&kind) => Field { kind, ..field.clone() },
+            Some(field) if kind != Type::Float && kind.widens_to(&field.kind) => field.clone(),
+            Some(field)
+                if is_convertible(&field.kind, &kind, self.layout.dialect) && !self.is_history =>
+            {
+                plan.replace(field, kind)
+            }
+            _ => {
+                let returns = self.is_same_table()
+                    && column.id.as_ref().is_some_and(|id| self.mapping.withheld.contains(id));
+                plan.loses_values |= !self.is_history && (old.is_some() || returns || is_key);
+                plan.loses_key |= is_key;
+                plan.mapping.last_field += 1;
+                Field::new(plan.mapping.last_field, &column.name, kind, self.fields.is_empty())
+            }
+        };
         field.name.clone_from(&column.name);
         field.required &= may_require;
         let first_id = old

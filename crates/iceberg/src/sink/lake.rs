@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::Applied;
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::{CONNECTOR_NAME, Parent};
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
-use super::errors::{Result, TAKEN, interrupted, patch, stop};
+use super::errors::{Result, TAKEN, patch, stop};
 use super::evolve::{Mapping, Planner};
 use super::layout::Layout;
+use super::ledger::Entry;
 use super::mirror::Mirror;
 use super::progress::Counts;
 use super::state::State;
@@ -27,7 +28,7 @@ pub(super) struct Lake {
     pub(super) mirrors: BTreeMap<String, Mirror>,
     pub(super) counts: Counts,
     catalog: Arc<dyn Catalog>,
-    /// The index in the ledger of the next table to check.
+    /// The index of the next table to check.
     next_check: usize,
 }
 
@@ -141,6 +142,26 @@ impl Lake {
         ))
     }
 
+    /// Records that the partitions of `root` have their own tables. Drops a table that was created
+    /// for `root` before that was known, because it would stay empty.
+    pub(super) fn split(&mut self, root: &Parent) -> Result<()> {
+        if let Some(Mirror { checkpoint, .. }) = self.mirrors.get(&root.table) {
+            if checkpoint.has_rows || checkpoint.mapping.table_id != root.id {
+                return Ok(());
+            }
+            self.state.confirm(&*self.catalog, &self.settings)?;
+            self.catalog.drop_table(&self.settings.table_name(&root.table))?;
+            self.mirrors.remove(&root.table);
+        }
+        *self.state.ledger.entry(&root.table) = Entry {
+            table_id: root.id.clone(),
+            is_removed: true,
+            is_split: true,
+            ..Entry::default()
+        };
+        Ok(())
+    }
+
     /// Writes the largest buffers to files until the rest fits into the memory budget.
     pub(super) fn limit_memory(&mut self) -> Result<()> {
         let mut total: usize =
@@ -191,23 +212,8 @@ impl Lake {
         if self.next_check >= self.mirrors.len() {
             self.next_check = 0;
         }
-        for (source, mirror) in self.mirrors.iter().skip(self.next_check).take(CHECKED_AT_ONCE) {
-            let name = self.settings.table_name(source);
-            let table = self.catalog.peek(&name)?;
-            let stored = table.as_ref().map(Checkpoint::read).transpose()?.flatten();
-            let is_intact =
-                stored.is_some_and(|stored| stored.commits == mirror.checkpoint.commits);
-            let Some(table) = table.filter(|_| is_intact) else {
-                return Err(interrupted(format!("table {name} was dropped or replaced")));
-            };
-            // Opening a table detects a rollback.
-            if table.metadata.current_snapshot() != mirror.writer.metadata().current_snapshot() {
-                TableWriter::open(
-                    Arc::clone(&self.catalog),
-                    table,
-                    self.settings.table_options.clone(),
-                )?;
-            }
+        for mirror in self.mirrors.values_mut().skip(self.next_check).take(CHECKED_AT_ONCE) {
+            mirror.writer.refresh()?;
         }
         self.next_check += CHECKED_AT_ONCE;
         Ok(())

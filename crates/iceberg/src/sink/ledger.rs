@@ -108,6 +108,8 @@ pub(crate) struct Entry {
     pub(super) commits: u64,
     /// Whether the source table was dropped or renamed.
     pub(crate) is_removed: bool,
+    /// Whether the table's rows arrive under the names of its partitions.
+    pub(super) is_split: bool,
     /// The offset at which the running snapshot began.
     pub(super) snapshot_from: Option<i64>,
     pub(super) defects: Defects,

@@ -86,7 +86,7 @@ impl Mirror {
         if plan.loses_key {
             self.truncate()?;
         }
-        self.writer.alter(plan.schema, plan.key, &[])?;
+        self.writer.alter(plan.schema, plan.key, &plan.conversions)?;
         self.checkpoint.mapping = plan.mapping;
         self.checkpoint.generation = Some(generation);
         self.layout = Some(Arc::clone(layout));
@@ -157,6 +157,7 @@ impl Mirror {
             entry.unchanged.map_or(Value::Null, Value::from),
         ]);
         row.resize(self.writer.schema().fields.len(), Value::Null);
+        self.checkpoint.has_rows = true;
         Ok(self.writer.insert(row)?)
     }
 

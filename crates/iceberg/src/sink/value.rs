@@ -57,6 +57,43 @@ pub(super) fn parse(kind: &Type, source: Option<Dialect>, text: &str) -> Result<
     value.ok_or(Unfit::OutOfRange)
 }
 
+/// Returns true if every number of type `from` has a known, exact form in type `to`. A source does
+/// not read a table again after such a change, although Iceberg cannot widen the field.
+pub(super) fn is_convertible(from: &Type, to: &Type, source: Option<Dialect>) -> bool {
+    let (whole, fraction) = match *from {
+        Type::Int => (10, 0),
+        Type::Long => (19, 0),
+        Type::Decimal { precision, scale } => (precision.saturating_sub(scale), scale),
+        _ => return false,
+    };
+    match *to {
+        Type::Decimal { precision, scale } => scale >= fraction && precision >= whole + scale,
+        // Oracle prints no trailing zeros.
+        Type::String => fraction == 0 || source != Some(Dialect::Oracle),
+        _ => false,
+    }
+}
+
+/// Converts a stored number to a type that [`is_convertible`] accepts.
+pub(super) fn convert(value: Value, from: &Type, to: &Type) -> Value {
+    let text = match (value, from) {
+        (Value::Integer(number), _) => number.to_string(),
+        (Value::Decimal(unscaled), Type::Decimal { scale, .. }) => {
+            decimal_text(unscaled, *scale as usize)
+        }
+        (other, _) => return other,
+    };
+    parse(to, None, &text).unwrap_or(Value::Null)
+}
+
+/// Prints a decimal with all digits of its scale.
+pub(crate) fn decimal_text(unscaled: i128, scale: usize) -> String {
+    let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let sign = if unscaled < 0 { "-" } else { "" };
+    format!("{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
+}
+
 fn unscaled(text: &str, precision: u32, scale: u32) -> Option<i128> {
     let ([whole, fraction], power) = significant(text)?;
     let zeros = u32::try_from(power + i64::from(scale)).ok()?;

@@ -15,9 +15,6 @@ use super::progress::{Phase, Progress};
 /// The time without records after which the sink has caught up with the trail.
 const QUIET: Duration = Duration::from_millis(300);
 
-/// The time without rows after which the snapshot of a table without a key stops delaying commits.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// The minimum time between two checks of the target.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -53,8 +50,6 @@ pub(super) struct Writer {
     round_began: Option<Instant>,
     /// The time from which a quiet trail ends the round.
     early_commit: Instant,
-    /// The time of the last record of the table in [`Applier::doubled`].
-    doubled_at: Instant,
     started: Instant,
     checked: Instant,
 }
@@ -72,7 +67,6 @@ impl Writer {
             progress,
             round_began: None,
             early_commit: now,
-            doubled_at: now,
             started: now,
             checked: now,
         }
@@ -186,8 +180,6 @@ impl Writer {
         }
         if event.operation == Operation::SnapshotEnd {
             self.early_commit = Instant::now();
-        } else if self.applier.doubled.is_some() && self.applier.doubled == event.table {
-            self.doubled_at = Instant::now();
         }
         self.advance(record, Some(&event.hw));
         Ok(())
@@ -211,11 +203,9 @@ impl Writer {
         if is_due && self.commit()? { self.maintain() } else { Ok(()) }
     }
 
-    /// Ends the round. Returns false if there is none, or if readers must not see the present rows.
+    /// Ends the round. Returns false if there is none, or if a source transaction is open.
     fn commit(&mut self) -> Result<bool> {
-        let is_doubled =
-            self.applier.doubled.is_some() && self.doubled_at.elapsed() < SNAPSHOT_TIMEOUT;
-        if self.partition.is_open || is_doubled || self.round_began.take().is_none() {
+        if self.partition.is_open || self.round_began.take().is_none() {
             return Ok(false);
         }
         self.report(Phase::Writing);

@@ -50,9 +50,10 @@ fn a_field_keeps_its_id_only_while_its_values_are_right() {
         (&["a x text", "a, b x text"], "2 x string"),
         (&["a x text", "a y text, b x text"], "1 y string, 2 x string"),
         (&["a x text", "b x text", "b, a x text"], "1 x string"),
-        (&["a x integer", "a x text"], "2 x string; unfilled"),
+        (&["*a x bigint", "*a x numeric"], "2 x string"),
+        (&["a x date", "a x text"], "2 x string; unfilled"),
         (&["a x text", "b y text", "a x text"], "3 x string; unfilled"),
-        (&["*a x integer", "*a x text"], "2 x string; emptied"),
+        (&["*a x date", "*a x text"], "2 x string; emptied"),
         (&["a raw date", "a renamed date"], "1 renamed string"),
         (&["a v text, b V text"], "1 v string, 2 V_2 string"),
     ] {

@@ -1,0 +1,92 @@
+//! Applies `ddl` records: changed columns, and tables that were renamed or dropped.
+
+use std::sync::Arc;
+
+use highwater_cdc::apply::ROW_ID;
+use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use highwater_connector::Dialect;
+
+use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
+
+impl Applier {
+    pub(super) fn alter(&mut self, change: Change<'_>) -> Result<()> {
+        let ddl = change
+            .event
+            .schema_change()
+            .map_err(|_| bad_record("its schema change is not readable"))?;
+        // Without a structured change, the next row shows the new columns.
+        let Some(ddl) = ddl else { return Ok(()) };
+        let change = Change { table: &ddl.table, ..change };
+        self.layouts.remove(change.table);
+        self.note_departed_rows(change, &ddl);
+        let mut entries = self.lake.state.ledger.tables.values();
+        if ddl.columns.is_empty()
+            || entries.any(|entry| entry.is_split && entry.table_id == ddl.table_id)
+        {
+            return Ok(());
+        }
+        let description =
+            self.describe(change, Some(ddl.version))?.unwrap_or_else(|| ddl.description());
+        if ddl.actions.contains(&SchemaAction::TableDropped) {
+            // The rows of a rebuilt table stay visible until its replacement has been read.
+            return if description.identity.is_rebuilt || ddl.is_displaced {
+                Ok(())
+            } else {
+                self.remove(change, &ddl)
+            };
+        }
+        let (dialect, mirror) = (change.dialect(), self.lake.mirrors.get(change.table));
+        let has_row_id = dialect == Some(Dialect::Oracle)
+            && mirror.is_some_and(|mirror| mirror.writer.schema().field_named(ROW_ID).is_some());
+        let layout = Arc::new(Layout::new(description, dialect, has_row_id));
+        self.register(change, &layout)?;
+        self.admit(change, Some(&layout))?;
+        for action in &ddl.actions {
+            if let SchemaAction::TableRenamed { from } = action {
+                self.remove(Change { table: from, ..change }, &ddl)?;
+                self.note_unfilled(change);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_unfilled(&mut self, change: Change<'_>) {
+        let entry = self.lake.state.ledger.tables.get_mut(change.table);
+        if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
+            entry.note(Defect::Unfilled, change.record.offset);
+        }
+    }
+
+    /// Reports a partitioned table that still has the rows of a detached or dropped partition.
+    fn note_departed_rows(&mut self, change: Change<'_>, ddl: &SchemaChange) {
+        for action in &ddl.actions {
+            let root = match action {
+                SchemaAction::PartitionDetached { parents } => parents.last(),
+                SchemaAction::TableDropped => ddl.parents.last(),
+                _ => None,
+            };
+            if let Some(root) = root
+                && self
+                    .lake
+                    .mirrors
+                    .get(&root.table)
+                    .is_some_and(|mirror| mirror.checkpoint.has_rows)
+            {
+                self.note_unfilled(Change { table: &root.table, ..change });
+            }
+        }
+    }
+
+    /// Empties the copy of a table that was dropped or renamed, unless another table has its name.
+    fn remove(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
+        self.layouts.remove(change.table);
+        self.lake.open(change.table, None)?;
+        let entry = self.lake.state.ledger.entry(change.table);
+        if entry.table_id.is_some() && entry.table_id != ddl.table_id {
+            return Ok(());
+        }
+        entry.is_removed = true;
+        let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
+        mirror.map_or(Ok(()), Mirror::truncate)
+    }
+}
