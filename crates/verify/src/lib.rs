@@ -22,7 +22,8 @@
 //! have no I/O: `column` and `form` define how values are compared, `pair` builds the statements of
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
 //! `objects` compares what the rows do not show, such as indexes and sequences. `conversion` applies
-//! a sink's conversion rules to the source's values.
+//! a sink's conversion rules to the source's values. `streamed_target` is a target without SQL, such as
+//! Iceberg tables, whose rows are all read and hashed here.
 
 mod catalog;
 mod column;
@@ -36,6 +37,7 @@ mod partitions;
 mod read;
 mod report;
 mod scan;
+mod streamed_target;
 mod suspect;
 
 pub use catalog::Listed;
@@ -47,7 +49,8 @@ pub use objects::{
     Scope, counter_gaps, notes,
 };
 pub use report::{Difference, DifferenceKind, TableReport};
-pub use scan::{CopyOptions, Options, compare, compare_copy};
+pub use scan::{CopyOptions, Options, compare, compare_copy, compare_streamed};
+pub use streamed_target::{StreamedColumn, StreamedTarget};
 
 // Former names.
 #[doc(hidden)]

@@ -16,8 +16,8 @@ const DELETED: &str = "__deleted";
 pub(crate) const BUCKETS: u32 = 4096;
 
 /// Number of leading columns whose values identify a row without a key in reports.
-const LABEL_COLUMNS: usize = 8;
-const LABEL_CHARACTERS: usize = 40;
+pub(crate) const LABEL_COLUMNS: usize = 8;
+pub(crate) const LABEL_CHARACTERS: usize = 40;
 
 /// The values of a row's key columns, as text. For a table without a key, it is a hash of the row,
 /// leaving out float and JSON columns.
@@ -285,6 +285,13 @@ impl Side {
     pub(crate) fn hashes(&self, selection: Selection<'_>, limit: u64) -> String {
         let fields = format!("{}, {}", self.key_fields(), self.hash(|_| true));
         format!("{} LIMIT {limit}", self.select(&fields, self.conditions(selection)))
+    }
+
+    /// Returns a query for the compared text of every column.
+    pub(crate) fn texts(&self, selection: Selection<'_>) -> String {
+        // A select list cannot be empty.
+        let texts = self.columns.iter().map(|(column, form)| form.text(column));
+        self.select(&joined(texts.chain(["1".to_owned()]), ", "), self.conditions(selection))
     }
 
     /// Returns a query for the rows with these keys, which selects one comparable value for each

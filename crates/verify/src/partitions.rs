@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::catalog::Table;
 use crate::{Database, Engine, Error, Listed, TableName, TargetNames};
 
 /// A source table to compare with its target table, optionally limited to some of its partitions.
@@ -17,8 +18,15 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
+    /// Reads the table's definition from the source.
+    pub(crate) async fn describe(&self, source: &mut Database) -> Result<Table, Error> {
+        let table = source.describe(&self.name).await?;
+        let table = table.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
+        Ok(Table { from: self.narrowed(table.from), ..table })
+    }
+
     /// Narrows the table reference of a `FROM` clause to the compared partitions.
-    pub(crate) fn narrowed(&self, from: String) -> String {
+    fn narrowed(&self, from: String) -> String {
         if self.partitions.is_empty() {
             return from;
         }
@@ -57,7 +65,7 @@ pub(crate) async fn subjects(
 
 /// Chooses which partitioned tables, partitions and plain tables to compare. `copied` contains the
 /// source tables that have a target table.
-fn choose(tables: &[Listed], copied: &BTreeSet<&TableName>) -> Vec<Subject> {
+pub(crate) fn choose(tables: &[Listed], copied: &BTreeSet<&TableName>) -> Vec<Subject> {
     let whole: BTreeSet<_> =
         tables.iter().map(|table| &table.name).filter(|name| copied.contains(name)).collect();
     let mut subjects: Vec<Subject> = Vec::new();

@@ -12,7 +12,7 @@ use crate::{Database, Error};
 /// The maximum number of keys that one query looks up in a table with a key. `SCAN_KEYS` is the
 /// limit for a table without one.
 const LOOKUP_KEYS: usize = 500;
-const SCAN_KEYS: usize = 20_000;
+pub(crate) const SCAN_KEYS: usize = 20_000;
 
 /// A `LIMIT` value so large that it has no effect.
 pub(crate) const NO_LIMIT: u64 = i64::MAX.unsigned_abs();

@@ -6,6 +6,8 @@
 //! cost time, but do not change the result.
 
 mod recheck;
+mod spill;
+mod streamed;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -14,10 +16,12 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 use highwater_database::conversion::Rules;
 
+pub use self::streamed::compare_streamed;
+use crate::catalog::Table;
 use crate::pair::{Key, Pair, Selection, Side, natural};
 use crate::partitions::{self, Subject};
 use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_keys, texts};
-use crate::suspect::{Observation, Suspect};
+use crate::suspect::{Observation, Row, Suspect};
 use crate::{Cause, Database, Error, Listed, TableName, TableReport};
 
 /// Target duration of a statement. Key ranges shrink or grow to meet it.
@@ -70,6 +74,9 @@ pub struct CopyOptions {
     pub only_columns: Vec<String>,
     /// The sink's conversion rules, which are applied to the source's values.
     pub rules: Rules,
+    /// Whether a [streamed target](crate::StreamedTarget) has NULL for dates and decimals that its
+    /// types cannot hold, such as `infinity`.
+    pub has_null_for_unfit: bool,
 }
 
 impl From<Options> for CopyOptions {
@@ -83,6 +90,10 @@ impl CopyOptions {
     pub fn ignores(&self, table: &TableName, column: &str) -> bool {
         self.base.ignored_columns.iter().any(|ignored| table.is_column(column, ignored))
             || !self.only_columns.is_empty() && self.only_columns.iter().all(|only| only != column)
+    }
+
+    fn pair(&self, name: &TableName, source: &Table, target: &Table) -> Pair {
+        Pair::new(source, target, self.rules, |column| self.ignores(name, column))
     }
 }
 
@@ -135,9 +146,7 @@ pub async fn compare_copy(
         Comparison { databases, options, copy_options, progress, began, subjects, reports, open };
     for at in 0..run.reports.len() {
         let scanned = run.scan(at).await;
-        run.record(at, scanned)?;
-        run.open.retain(|_, table| !table.suspects.is_empty());
-        run.open.values_mut().for_each(|table| table.reported.clear());
+        run.end_scan(at, scanned)?;
     }
     run.settle().await?;
     Ok(run.reports)
@@ -152,8 +161,37 @@ struct Open {
     reported: HashSet<Key>,
 }
 
-struct Comparison<'a> {
-    databases: [Database; 2],
+/// A source and a target in which rows can be looked up by key.
+trait Sides {
+    /// Returns the most keys for one call of [`Self::look_up`].
+    fn batch_keys(pair: &Pair) -> usize;
+
+    /// Returns the source's and the target's rows of each key. `at` is the index of the table's report.
+    async fn look_up(
+        &mut self,
+        at: usize,
+        pair: &Pair,
+        keys: &[Key],
+    ) -> Result<Vec<[Row; 2]>, Error>;
+}
+
+impl Sides for [Database; 2] {
+    fn batch_keys(pair: &Pair) -> usize {
+        lookup_keys(pair)
+    }
+
+    async fn look_up(
+        &mut self,
+        _: usize,
+        pair: &Pair,
+        keys: &[Key],
+    ) -> Result<Vec<[Row; 2]>, Error> {
+        look_up(self, pair, keys).await
+    }
+}
+
+struct Comparison<'a, D> {
+    databases: D,
     options: &'a Options,
     copy_options: &'a CopyOptions,
     progress: &'a mut dyn FnMut(&str),
@@ -166,7 +204,7 @@ struct Comparison<'a> {
     open: BTreeMap<usize, Open>,
 }
 
-impl Comparison<'_> {
+impl<D: Sides> Comparison<'_, D> {
     /// Records a table's failure in its report. A broken connection is returned as an error, which
     /// ends the whole comparison.
     fn record(&mut self, at: usize, result: Result<(), Error>) -> Result<(), Error> {
@@ -178,32 +216,84 @@ impl Comparison<'_> {
         Ok(())
     }
 
+    /// Records the result of a table's scan, and forgets what only the scan needed.
+    fn end_scan(&mut self, at: usize, scanned: Result<(), Error>) -> Result<(), Error> {
+        self.open.retain(|_, table| !table.suspects.is_empty());
+        self.open.values_mut().for_each(|table| table.reported.clear());
+        self.record(at, scanned)
+    }
+
+    /// Starts the scan of a table whose columns have been matched.
+    fn begin_scan(&mut self, at: usize, pair: Pair) -> Rc<Pair> {
+        self.reports[at].missing_columns.clone_from(&pair.missing_columns);
+        self.reports[at].ignored_columns.clone_from(&pair.ignored_columns);
+        let pair = Rc::new(pair);
+        let (suspects, reported) = Default::default();
+        self.open.insert(at, Open { pair: Rc::clone(&pair), suspects, reported });
+        pair
+    }
+
+    /// Returns false if `pair` is final. Otherwise pauses, because replication may still create the
+    /// missing table or column.
+    async fn waits_for_columns(&mut self, at: usize, pair: Option<&Pair>) -> bool {
+        let is_whole = pair.is_some_and(|pair| pair.missing_columns.is_empty());
+        if is_whole || self.began.elapsed() >= self.options.recheck {
+            return false;
+        }
+        let target = &self.reports[at].target;
+        (self.progress)(&format!("waiting for {target} and its columns in the target"));
+        tokio::time::sleep(CATALOG_INTERVAL).await;
+        true
+    }
+
+    /// Looks up the keys whose hashes differ, and queues those whose values differ for a recheck.
+    async fn inspect(&mut self, at: usize, pair: &Pair, sides: &[Hashes; 2]) -> Result<(), Error> {
+        let [source, target] = sides.each_ref().map(|side| &side.sums);
+        self.reports[at].fetched += sides[0].rows + sides[1].rows;
+        let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
+        let mut keys: Vec<Key> =
+            keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
+        keys.sort_by_cached_key(natural);
+        for keys in keys.chunks(D::batch_keys(pair)) {
+            if self.reports[at].is_abandoned {
+                break;
+            }
+            let (rows, now) = (self.databases.look_up(at, pair, keys).await?, Instant::now());
+            let Some(table) = self.open.get_mut(&at) else { break };
+            for (key, rows) in keys.iter().zip(rows).filter(|it| !table.reported.contains(it.0)) {
+                let mut suspect = table.suspects.remove(key).unwrap_or_default();
+                if suspect.observe(rows, now) != Observation::Equal {
+                    table.suspects.insert(key.clone(), suspect);
+                }
+            }
+            let cells =
+                |it: &Open| it.suspects.len() * (it.pair.sides[0].columns.len() + SUSPECT_OVERHEAD);
+            if self.open.values().map(cells).sum::<usize>() >= MAX_SUSPECT_CELLS {
+                self.settle().await?;
+                self.reports[at].is_abandoned =
+                    self.open.get(&at).is_some_and(|it| it.reported.len() >= MAX_REPORTED_KEYS);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Comparison<'_, [Database; 2]> {
     /// Matches the columns of a source table and its target table, or returns `None` if the target
     /// lacks the table.
     ///
     /// Waits up to `Options::recheck` for a missing table or column, because replication may still
     /// create it.
     async fn pair(&mut self, at: usize) -> Result<Option<Pair>, Error> {
-        let ([source, target], report) = (&mut self.databases, &mut self.reports[at]);
-        let name = &report.source;
-        let options = self.copy_options;
-        let is_ignored = |column: &str| options.ignores(name, column);
         loop {
-            let own = source.describe(name).await?;
-            let mut own =
-                own.ok_or_else(|| source.session.unusable("the table no longer exists"))?;
-            own.from = self.subjects[at].narrowed(own.from);
-            let copy = target.describe(&report.target).await?;
-            let pair = copy.map(|copy| Pair::new(&own, &copy, options.rules, is_ignored));
-            let is_whole = pair.as_ref().is_some_and(|pair| pair.missing_columns.is_empty());
-            if is_whole || self.began.elapsed() >= self.options.recheck {
+            let [source, target] = &mut self.databases;
+            let own = self.subjects[at].describe(source).await?;
+            let copy = target.describe(&self.reports[at].target).await?;
+            let pair =
+                copy.map(|copy| self.copy_options.pair(&self.subjects[at].name, &own, &copy));
+            if !self.waits_for_columns(at, pair.as_ref()).await {
                 return Ok(pair);
             }
-            (self.progress)(&format!(
-                "waiting for {} and its columns in the target",
-                report.target
-            ));
-            tokio::time::sleep(CATALOG_INTERVAL).await;
         }
     }
 
@@ -212,16 +302,12 @@ impl Comparison<'_> {
             self.reports[at].is_missing = true;
             return Ok(());
         };
-        self.reports[at].missing_columns.clone_from(&pair.missing_columns);
-        self.reports[at].ignored_columns.clone_from(&pair.ignored_columns);
         if let Some(sql) = pair.sides[1].null_key()
             && !self.databases[1].rows(&sql).await?.is_empty()
         {
             pair.sides.iter_mut().for_each(|side| side.key.clear());
         }
-        let pair = Rc::new(pair);
-        let (suspects, reported) = Default::default();
-        self.open.insert(at, Open { pair: Rc::clone(&pair), suspects, reported });
+        let pair = self.begin_scan(at, pair);
         if pair.sides[0].key.is_empty() {
             self.scan_buckets(at, &pair).await?;
         } else if !self.scan_ranges(at, &pair, 0).await? {
@@ -309,37 +395,6 @@ impl Comparison<'_> {
             let sql = |side: &Side| side.hashes(Selection::Buckets(&batch), NO_LIMIT);
             let sides = both(&mut self.databases, pair, sql, Hashes::add).await?;
             self.inspect(at, pair, &sides).await?;
-        }
-        Ok(())
-    }
-
-    /// Looks up the keys whose hashes differ, and queues those whose values differ for a recheck.
-    async fn inspect(&mut self, at: usize, pair: &Pair, sides: &[Hashes; 2]) -> Result<(), Error> {
-        let [source, target] = sides.each_ref().map(|side| &side.sums);
-        self.reports[at].fetched += sides[0].rows + sides[1].rows;
-        let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
-        let mut keys: Vec<Key> =
-            keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
-        keys.sort_by_cached_key(natural);
-        for keys in keys.chunks(lookup_keys(pair)) {
-            if self.reports[at].is_abandoned {
-                break;
-            }
-            let (rows, now) = (look_up(&mut self.databases, pair, keys).await?, Instant::now());
-            let Some(table) = self.open.get_mut(&at) else { break };
-            for (key, rows) in keys.iter().zip(rows).filter(|it| !table.reported.contains(it.0)) {
-                let mut suspect = table.suspects.remove(key).unwrap_or_default();
-                if suspect.observe(rows, now) != Observation::Equal {
-                    table.suspects.insert(key.clone(), suspect);
-                }
-            }
-            let cells =
-                |it: &Open| it.suspects.len() * (it.pair.sides[0].columns.len() + SUSPECT_OVERHEAD);
-            if self.open.values().map(cells).sum::<usize>() >= MAX_SUSPECT_CELLS {
-                self.settle().await?;
-                self.reports[at].is_abandoned =
-                    self.open.get(&at).is_some_and(|it| it.reported.len() >= MAX_REPORTED_KEYS);
-            }
         }
         Ok(())
     }

@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use highwater_database::Fields;
 
-use super::{Comparison, Open};
+use super::{Comparison, Open, Sides};
 use crate::pair::{Key, natural};
-use crate::read::{look_up, lookup_keys};
 use crate::suspect::{Observation, Suspect};
 use crate::{Difference, DifferenceKind, Error};
 
@@ -17,15 +16,15 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// the target is still catching up.
 const MAX_WINDOWS: u32 = 10;
 
-impl Comparison<'_> {
+impl<D: Sides> Comparison<'_, D> {
     /// Reads every row that has differed so far from both databases again, and forgets those that
     /// are now equal. Returns the result for each row.
     async fn recheck(&mut self) -> Result<Vec<Observation>, Error> {
         let (mut observed, mut failures) = (Vec::new(), Vec::new());
         for (at, Open { pair, suspects, .. }) in &mut self.open {
             let keys: Vec<Key> = suspects.keys().cloned().collect();
-            for keys in keys.chunks(lookup_keys(pair)) {
-                let rows = match look_up(&mut self.databases, pair, keys).await {
+            for keys in keys.chunks(D::batch_keys(pair)) {
+                let rows = match self.databases.look_up(*at, pair, keys).await {
                     Ok(rows) => rows,
                     Err(error) => {
                         suspects.clear();

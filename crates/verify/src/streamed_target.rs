@@ -1,0 +1,117 @@
+//! A target that cannot run SQL, and the hashing of its rows and the source's in this process.
+
+use highwater_database::Fields;
+
+use crate::catalog::Table;
+use crate::column::{Column, Kind};
+use crate::form::{Form, digest};
+use crate::pair::{Key, LABEL_CHARACTERS, LABEL_COLUMNS, Pair};
+use crate::{Engine, Error, TableName};
+
+/// A target whose tables can only be read whole, such as Iceberg tables.
+pub trait StreamedTarget {
+    /// Returns the name of the copy of a source table.
+    fn name_of(&self, source: &TableName) -> TableName;
+
+    /// Returns the columns of a source table's copy, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If the target cannot be read.
+    fn columns(&self, source: &TableName) -> Result<Option<Vec<StreamedColumn>>, Error>;
+
+    /// Calls `take` with the named columns of every row of a copy. Values have the text that PostgreSQL gives
+    /// them, except that booleans are 0 and 1, fractions have no trailing zeros, and instants are in
+    /// UTC without an offset.
+    ///
+    /// # Errors
+    /// If the target cannot be read, or lacks the table or a column.
+    fn scan(
+        &self,
+        source: &TableName,
+        columns: &[&str],
+        take: &mut dyn FnMut(Fields),
+    ) -> Result<(), Error>;
+}
+
+/// A column of a [`StreamedTarget`].
+#[derive(Clone, Debug)]
+pub struct StreamedColumn {
+    /// The column's name.
+    pub name: String,
+    /// The internal name of the closest PostgreSQL type, such as `int8` or `timestamptz`.
+    pub type_name: &'static str,
+}
+
+/// Returns the definition of a PostgreSQL table with these columns.
+pub(crate) fn definition(columns: Vec<StreamedColumn>) -> Table {
+    let engine = Engine::Postgres;
+    let column = |StreamedColumn { name, type_name }| Column {
+        engine,
+        name,
+        kind: Kind::of_postgres(type_name, ""),
+        collation: String::new(),
+        is_nullable: true,
+        is_generated: false,
+        type_name: type_name.to_owned(),
+        digits: None,
+        expression: None,
+        converted: None,
+    };
+    let columns = columns.into_iter().map(column).collect();
+    Table { engine, from: String::new(), columns, keys: Vec::new() }
+}
+
+/// One row of either side, in the form that is compared.
+pub(crate) struct HashedRow {
+    pub(crate) key: Key,
+    /// One hash for each column. Without a key, one for the whole row.
+    pub(crate) digests: Vec<u64>,
+    /// The values that identify the row in the report, if its table has no key.
+    pub(crate) label: Fields,
+}
+
+impl HashedRow {
+    pub(crate) fn new(pair: &Pair, mut fields: Fields, has_null_for_unfit: bool) -> Self {
+        let [source, target] = &pair.sides;
+        fields.resize(source.columns.len(), None);
+        let mut digests = Vec::with_capacity(fields.len());
+        for (field, (column, form)) in fields.iter_mut().zip(&target.columns) {
+            if let (Some(text), Form::Padded(_)) = (field.as_mut(), form) {
+                text.truncate(text.trim_end_matches(' ').len());
+            }
+            field.take_if(|text| has_null_for_unfit && is_unfit(text, column.kind));
+            digests.push(form.digest(field.as_deref()));
+        }
+        if !source.key.is_empty() {
+            let key = source.key.iter().map(|at| fields[*at].take().unwrap_or_default()).collect();
+            return Self { key, digests, label: Vec::new() };
+        }
+        let whole = digest(&digests);
+        let shortened = |text: String| text.chars().take(LABEL_CHARACTERS).collect();
+        let label =
+            fields.into_iter().take(LABEL_COLUMNS).map(|field| field.map(shortened)).collect();
+        Self { key: vec![whole.to_string()], digests: vec![whole], label }
+    }
+}
+
+/// Returns true if a target column of this kind cannot hold a value of the source.
+fn is_unfit(text: &str, kind: Kind) -> bool {
+    match kind {
+        Kind::Decimal { .. } => text == "NaN",
+        Kind::Temporal { .. } | Kind::Zoned => text.ends_with(" BC") || !is_calendar_date(text),
+        _ => false,
+    }
+}
+
+/// Returns false for `infinity`, years after 9999, and for MySQL's zero and invalid dates.
+fn is_calendar_date(text: &str) -> bool {
+    let mut numbers = text.split(['-', ' ']).map(|number| number.parse::<u32>().unwrap_or(0));
+    let [year, month, day] = [(); 3].map(|()| numbers.next().unwrap_or(0));
+    let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    let days = match month {
+        2 => 28 + u32::from(is_leap_year),
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    };
+    (1..=9999).contains(&year) && month > 0 && (1..=days).contains(&day)
+}
