@@ -10,6 +10,7 @@
 //! - `maintenance`: the choice of files to compact, and of snapshots and files to remove.
 //! - `format`: table metadata and manifests.
 //! - `catalog`, `storage`: folders, S3 and REST catalogs.
+//! - `inspect`: read-only access for the command line.
 //!
 //! The sink writes only where the server's operator allows:
 //!
@@ -30,6 +31,7 @@ mod data;
 mod error;
 mod format;
 mod index;
+mod inspect;
 mod maintenance;
 mod settings;
 mod sink;
@@ -40,3 +42,4 @@ pub use catalog::{Allowed, EnvironmentSetting, TargetUrl};
 pub use connector::IcebergSink;
 #[cfg(any(test, feature = "fuzz"))]
 pub use format::fuzz;
+pub use inspect::{CommittedState, InspectedColumn, InspectedTable, Inspector};

@@ -1,4 +1,4 @@
-"""One `highwater replicate` pipeline between two new databases, on a server of its own."""
+"""One `highwater replicate` pipeline from a new database into another or into Iceberg, on a server of its own."""
 
 import subprocess
 import tempfile
@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from testing.e2e.migrations import compare
+from testing.e2e.iceberg.lake import QUICK_COMMITS, Lake
+from testing.e2e.migrations import compare, lake_contents
 from testing.e2e.migrations.compare import Difference
 from testing.e2e.verify.engines import Schema, binary
 from testing.support.server import Server
@@ -28,7 +29,7 @@ def default_schema(database: Schema) -> str:
 class Replication:
     """The two databases and the server. The first `catch_up` creates the connectors."""
 
-    def __init__(self, source: Schema, target: Schema, server: Server, flags: Sequence[str]) -> None:
+    def __init__(self, source: Schema, target: Schema | Lake, server: Server, flags: Sequence[str]) -> None:
         self.source, self.target, self.server, self.flags = source, target, server, flags
         self.has_connectors = self.is_running = False
         self.stopped: set[str] = set()
@@ -66,9 +67,12 @@ class Replication:
 
     def assert_equal(self, excluded: Mapping[str, Set[str]] | None = None, allows_extra_columns: bool = False) -> None:
         source_schema = default_schema(self.source)
-        target_schema = source_schema if self.target.engine == "postgres" else self.target.name
         source = compare.read(self.source.engine, source_schema, self.source.run)
-        target = compare.read(self.target.engine, target_schema, self.target.run)
+        if isinstance(self.target, Lake):
+            target = lake_contents.read(self.target, source_schema, source.keys())
+        else:
+            target_schema = source_schema if self.target.engine == "postgres" else self.target.name
+            target = compare.read(self.target.engine, target_schema, self.target.run)
         if found := compare.differences(source, target, excluded, allows_extra_columns):
             raise Mismatch(found)
 
@@ -102,10 +106,16 @@ def drop(database: Schema) -> None:
 def replication(source_engine: str, target_engine: str, flags: Sequence[str] = ()) -> Iterator[Replication]:
     """Creates the databases and the server's folder, and removes them afterwards. `flags` are those of `replicate`."""
     with ExitStack() as stack:
-        source, target = Schema.create(source_engine), Schema.create(target_engine)
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hw-migrations.")))
+        source, lake = Schema.create(source_engine), folder / "lake"
         stack.callback(drop, source)
-        stack.callback(drop, target)
-        server = Server(binary(), stack.enter_context(tempfile.TemporaryDirectory(prefix="hw-migrations.")))
+        target: Schema | Lake
+        if target_engine == "iceberg":
+            target, flags = Lake(lake), [*flags, QUICK_COMMITS]
+        else:
+            target = Schema.create(target_engine)
+            stack.callback(drop, target)
+        server = Server(binary(), folder)
         stack.callback(server.kill)
-        server.configure("worker.offset_flush_interval_ms = 100")
+        server.configure(f"worker.offset_flush_interval_ms = 100\nworker.allowed_paths = ['{lake}']")
         yield Replication(source, target, server, flags)

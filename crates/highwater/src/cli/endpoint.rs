@@ -54,6 +54,15 @@ impl Endpoint {
     /// Parses a URL of the command line, and prints its warnings.
     pub(super) fn parse(role: &'static str, url: &str) -> Result<Self, CliError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
+        if super::lake::is_iceberg(url) {
+            let what = format!(
+                "Iceberg tables cannot be the {role} of this command, because they are a read-only copy"
+            );
+            return Err(CliError::usage(what).remedy(
+                "use them as the target of highwater replicate or highwater verify; to wait for the last \
+                 changes, run highwater replicate with --until-caught-up",
+            ));
+        }
         let invalid = |cause: String| {
             CliError::usage(format!("the {role} URL cannot be used: {cause}")).remedy(
                 "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",

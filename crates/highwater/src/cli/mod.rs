@@ -11,6 +11,7 @@ mod cutover;
 mod doctor;
 mod endpoint;
 mod explain;
+mod lake;
 mod offset_moves;
 mod offsets;
 mod oracle;

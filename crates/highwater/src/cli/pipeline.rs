@@ -49,7 +49,7 @@ impl Connector {
     }
 }
 
-/// A source connector, and a SQL sink that reads its trail.
+/// A source connector, and a sink that reads its trail.
 #[derive(Clone)]
 pub(super) struct Pipeline {
     pub(super) source: Connector,
@@ -63,25 +63,29 @@ impl Pipeline {
     /// Returns the pipelines that replicate from `source` to `target`. Databases are matched by
     /// database name only, not by host.
     pub(super) fn between(all: &[Connector], source: &Endpoint, target: &Endpoint) -> Vec<Self> {
-        let ([host, port, database], mut found) = (source.place(), Vec::new());
-        for sink in all {
-            let place = checks::sink_place(&sink.config);
-            let Some(place) = place.filter(|place| place[2] == target.place()[2]) else { continue };
-            let feeds = |own: &&Connector| {
-                own.config["topic.prefix"]
-                    .as_str()
-                    .is_some_and(|trail| sink.config["topics"] == trail)
-                    && own.captures(database)
-            };
-            found.extend(all.iter().find(feeds).map(|own| Self {
-                source: own.clone(),
-                sink: sink.clone(),
-                has_same_hosts: place == target.place()
-                    && own.config["database.hostname"] == host
-                    && own.config["database.port"].as_str().is_none_or(|own| own == port),
-            }));
-        }
-        found
+        let pipeline = |sink: &Connector| {
+            let place =
+                checks::sink_place(&sink.config).filter(|place| place[2] == target.place()[2])?;
+            let mut pipeline = Self::of_sink(all, source, sink)?;
+            pipeline.has_same_hosts &= place == target.place();
+            Some(pipeline)
+        };
+        all.iter().filter_map(pipeline).collect()
+    }
+
+    /// Returns the pipeline that ends in `sink`, if its source connector captures `source`.
+    pub(super) fn of_sink(all: &[Connector], source: &Endpoint, sink: &Connector) -> Option<Self> {
+        let [host, port, database] = source.place();
+        let feeds = |own: &&Connector| {
+            own.config["topic.prefix"].as_str().is_some_and(|trail| sink.config["topics"] == trail)
+                && own.captures(database)
+        };
+        all.iter().find(feeds).map(|own| Self {
+            source: own.clone(),
+            sink: sink.clone(),
+            has_same_hosts: own.config["database.hostname"] == host
+                && own.config["database.port"].as_str().is_none_or(|own| own == port),
+        })
     }
 
     pub(super) fn trail(&self) -> String {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_connector::AllowedPaths;
 use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
+use highwater_iceberg::{Allowed, IcebergSink};
 use highwater_mysql::MySqlConnector;
 use highwater_oracle::OracleConnector;
 use highwater_oracle_driver::Driver;
@@ -37,10 +38,18 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
     ]
 }
 
-/// Returns the connectors from `plugins`, plus the HTTP sink. The HTTP sink is added here because
-/// it needs `worker.allowed_urls`, which a [`Plugins`] function does not receive.
+/// Returns the connectors from `plugins`, plus the HTTP and Iceberg sinks. Those are added here because
+/// they need `worker.allowed_urls`, which a [`Plugins`] function does not receive.
 pub(crate) fn configured(plugins: Plugins, settings: &Settings) -> Vec<Plugin> {
     let mut all = plugins(settings.allowed_paths());
     all.push(Plugin::Sink(Arc::new(HttpSink::new(settings.allowed_urls.clone()))));
+    let urls = settings.allowed_urls.clone();
+    let mut iceberg =
+        IcebergSink::new(Allowed::new(settings.allowed_paths(), move |url| urls.check(url)));
+    // A server on Apache Kafka has no data folder.
+    if settings.apache.is_none() {
+        iceberg = iceberg.with_cache(settings.data_dir.clone());
+    }
+    all.push(Plugin::Sink(Arc::new(iceberg)));
     all
 }

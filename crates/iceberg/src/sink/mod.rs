@@ -16,6 +16,7 @@ mod lake;
 mod layout;
 mod ledger;
 mod mirror;
+mod origin;
 mod progress;
 mod state;
 mod task;
@@ -23,4 +24,5 @@ mod value;
 mod writer;
 
 pub(crate) use ledger::Ledger;
+pub(crate) use origin::Origin;
 pub(crate) use task::{IcebergTask, move_offset};

@@ -4,6 +4,7 @@ HW_SEED draws other histories. HW_SCALE multiplies their number for each pair of
 """
 
 # suite: part=migrations/histories
+# suite: part=iceberg/histories only=_to_iceberg full
 # suite: part=migrations/histories-8.4 only=mysql mysql=8.4 full repeat
 # suite: part=migrations/histories-18 only=.test_postgres_to_postgres postgres=18 full repeat
 
@@ -41,3 +42,12 @@ class Histories(unittest.TestCase):
 
     def test_mysql_with_default_metadata_to_mysql(self):
         self.check("mysql", "mysql", "default")
+
+    def test_postgres_to_iceberg(self):
+        self.check("postgres", "iceberg")
+
+    def test_mysql_to_iceberg(self):
+        self.check("mysql", "iceberg")
+
+    def test_mysql_with_default_metadata_to_iceberg(self):
+        self.check("mysql", "iceberg", "default")

@@ -15,12 +15,14 @@ const REPLICATE_EXAMPLES: &str = "\
 Examples:
   highwater replicate postgres://app@db1/shop postgres://app@db2/shop
   highwater replicate mysql://app@db1/shop postgres://app@db2/reports --tables orders --detach
-  highwater replicate postgres://app@db1/shop mysql://app@db2/shop --until-caught-up";
+  highwater replicate postgres://app@db1/shop mysql://app@db2/shop --until-caught-up
+  highwater replicate postgres://app@db1/shop iceberg:./lake";
 
 const VERIFY_EXAMPLES: &str = "\
 Examples:
   highwater verify postgres://app@db1/shop postgres://app@db2/shop
-  highwater verify mysql://app@db1/shop postgres://app@db2/reports --tables orders --json";
+  highwater verify mysql://app@db1/shop postgres://app@db2/reports --tables orders --json
+  highwater verify postgres://app@db1/shop iceberg:./lake";
 
 /// The URLs of the source database and the target database.
 #[derive(Debug, Args)]
@@ -29,7 +31,8 @@ pub(crate) struct DatabaseUrls {
     /// mysql:// or mariadb://. For replicate, also sqlserver:// or oracle://.
     #[arg(value_name = "SOURCE_URL")]
     pub(crate) source: String,
-    /// The PostgreSQL, MySQL or MariaDB target, in the same form.
+    /// The PostgreSQL, MySQL or MariaDB target, in the same form. For replicate and verify, also Iceberg
+    /// tables: iceberg:FOLDER, iceberg:s3://BUCKET/PREFIX or iceberg:https://CATALOG?warehouse=NAME.
     #[arg(value_name = "TARGET_URL")]
     pub(crate) target: String,
 }
@@ -105,14 +108,15 @@ pub(crate) struct VerifyArguments {
     /// Report a difference only if it lasts this long. Choose more than the replication lag; at most 1h.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = recheck)]
     pub(crate) recheck: Duration,
-    /// First wait until this source connector, and its SQL sink into the target, have delivered
+    /// First wait until this source connector, and its sink into the target, have delivered
     /// everything committed so far. Needs a running server.
     #[arg(long, value_name = "NAME")]
     pub(crate) connector: Option<String>,
     /// Exit with code 1 if there is a note, such as a missing index or a sequence that is behind.
     #[arg(long)]
     pub(crate) strict: bool,
-    /// A conversion rule of the sink, such as convert.zero.dates=null. Repeatable. [default: the rules
+    /// A conversion rule of the sink, such as convert.zero.dates=null, or for Iceberg any iceberg.*
+    /// setting. Repeatable. [default: the rules
     /// of the pipeline, if the server at --url has it]
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) sink_set: Vec<String>,

@@ -48,7 +48,7 @@ pub(super) struct Checked {
     pub(super) sink_settings: Vec<(&'static str, &'static str)>,
 }
 
-fn rejected(what: &str, remedy: &str) -> CliError {
+pub(super) fn rejected(what: &str, remedy: &str) -> CliError {
     CliError::unchanged(Exit::Refused, REJECTED, printable(what.as_bytes())).remedy(remedy)
 }
 

@@ -45,7 +45,7 @@ const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of checking whether the target database has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum TargetState {
+pub(crate) enum TargetState {
     Complete,
     /// The target database was restored to an earlier state, and the sink has not yet reapplied the
     /// missing records.
@@ -53,6 +53,21 @@ pub(super) enum TargetState {
     /// The target database still lacks a requested snapshot or a recent schema change. The caller
     /// must wait for the pipeline to catch up again, and then repeat the check.
     Unsettled,
+}
+
+/// The check of a target after its sink has caught up.
+pub(crate) trait TargetCheck {
+    /// Checks that the target has reached the sink's `offset` and has all expected tables.
+    ///
+    /// If tables or the sink's checkpoint are missing, requests a snapshot. Repeated checks request
+    /// at most one snapshot.
+    async fn check(
+        &mut self,
+        api: &Api,
+        names: Connectors<'_>,
+        source: Option<&mut Database>,
+        offset: Option<u64>,
+    ) -> Result<TargetState, CliError>;
 }
 
 /// A source table that the target should have.
@@ -133,53 +148,6 @@ impl<'a> Copies<'a> {
     pub(super) const fn of_new_sink(mut self, is_new: bool) -> Self {
         self.is_sink_new = is_new;
         self
-    }
-
-    /// Checks that the target database has reached the sink's `offset` and has all expected tables.
-    ///
-    /// If tables or the sink's checkpoint are missing, requests a snapshot. Repeated checks request
-    /// at most one snapshot.
-    pub(super) async fn check(
-        &mut self,
-        api: &Api,
-        names: Connectors<'_>,
-        source: Option<&mut Database>,
-        offset: Option<u64>,
-    ) -> Result<TargetState, CliError> {
-        let sink = names.sink;
-        let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
-        refuse_resumption(&mut target, sink).await?;
-        let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
-        stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
-        let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
-        let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
-        let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
-        if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
-            let since = *self.lost_since.get_or_insert_with(Instant::now);
-            if stored.is_empty() && since.elapsed() > CLAIM_TIMEOUT {
-                let what = format!("the target has no checkpoint of connector {sink} in {OFFSETS}");
-                return Err(incomplete(
-                    &what,
-                    format!("check the target with highwater connector show {sink}"),
-                ));
-            }
-            return Ok(TargetState::Behind);
-        }
-        // The sink stores the rows that violate a unique index under names that begin with `!`.
-        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table"]).await?;
-        if own.iter().any(
-            |row| matches!(&row[..], [name, source] if name.starts_with('!') && source.is_empty()),
-        ) {
-            if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
-                return Ok(TargetState::Behind);
-            }
-            return Err(rows_waiting(api, sink).await?);
-        }
-        let tables = match source {
-            Some(source) => self.expected(api, names, source, &mut target).await?,
-            None => written_tables(api, names, &mut target).await?,
-        };
-        self.refill(api, names, tables, is_lost).await
     }
 
     /// Requests a snapshot of those of `tables` that are incomplete, or fails if that is not
@@ -369,6 +337,51 @@ impl<'a> Copies<'a> {
     }
 }
 
+impl TargetCheck for Copies<'_> {
+    async fn check(
+        &mut self,
+        api: &Api,
+        names: Connectors<'_>,
+        source: Option<&mut Database>,
+        offset: Option<u64>,
+    ) -> Result<TargetState, CliError> {
+        let sink = names.sink;
+        let mut target = self.target.connect(STATEMENT_TIMEOUT).await?;
+        refuse_resumption(&mut target, sink).await?;
+        let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
+        stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
+        let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
+        let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
+        let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
+        if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
+            let since = *self.lost_since.get_or_insert_with(Instant::now);
+            if stored.is_empty() && since.elapsed() > CLAIM_TIMEOUT {
+                let what = format!("the target has no checkpoint of connector {sink} in {OFFSETS}");
+                return Err(incomplete(
+                    &what,
+                    format!("check the target with highwater connector show {sink}"),
+                ));
+            }
+            return Ok(TargetState::Behind);
+        }
+        // The sink stores the rows that violate a unique index under names that begin with `!`.
+        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table"]).await?;
+        if own.iter().any(
+            |row| matches!(&row[..], [name, source] if name.starts_with('!') && source.is_empty()),
+        ) {
+            if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
+                return Ok(TargetState::Behind);
+            }
+            return Err(rows_waiting(api, sink).await?);
+        }
+        let tables = match source {
+            Some(source) => self.expected(api, names, source, &mut target).await?,
+            None => written_tables(api, names, &mut target).await?,
+        };
+        self.refill(api, names, tables, is_lost).await
+    }
+}
+
 /// Returns the names of the tables for which a source connector has published a schema.
 pub(super) async fn described_tables(api: &Api, connector: &str) -> Result<Vec<String>, CliError> {
     let described = api.get(&own_path(connector, "/tables")).await?;
@@ -507,7 +520,7 @@ async fn rows_waiting(api: &Api, sink: &str) -> Result<CliError, CliError> {
     Ok(incomplete(&what, remedy))
 }
 
-fn incomplete(what: &str, remedy: String) -> CliError {
+pub(super) fn incomplete(what: &str, remedy: String) -> CliError {
     CliError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
         .kept("both connectors, which continue to run")
         .remedy(remedy)

@@ -16,7 +16,7 @@ pub(super) const KEY: &str = "schema.evolution";
 /// identifies tables and columns by ID instead of by name.
 pub(super) const FOLLOW: &str = "follow";
 
-fn is_set(config: &Value, key: &str, value: &str) -> bool {
+pub(super) fn is_set(config: &Value, key: &str, value: &str) -> bool {
     config[key].as_str().is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
 }
 

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, through_outage};
-use super::copies::{Copies, TargetState};
+use super::copies::{TargetCheck, TargetState};
 use super::{Connectors, STATEMENT_TIMEOUT, log_position, own_path, path};
 use crate::cli::api::Api;
 use crate::cli::capture::RETRY;
@@ -16,16 +16,16 @@ use crate::record_text::printable;
 
 /// Waits for the target database to catch up, for `--until-caught-up`. The wait is for fixed log
 /// positions, so it ends even if the source database keeps changing.
-pub(crate) struct Goal<'a> {
+pub(crate) struct Goal<'a, C> {
     /// The source database. `None` for SQL Server and Oracle, to which this command cannot connect
     /// directly.
     source: Option<&'a mut Endpoint>,
-    copies: Copies<'a>,
+    copies: C,
     has_barriers: bool,
 }
 
-impl<'a> Goal<'a> {
-    pub(crate) const fn new(source: Option<&'a mut Endpoint>, copies: Copies<'a>) -> Self {
+impl<'a, C: TargetCheck> Goal<'a, C> {
+    pub(crate) const fn new(source: Option<&'a mut Endpoint>, copies: C) -> Self {
         Self { source, copies, has_barriers: true }
     }
 

@@ -1,5 +1,6 @@
-//! `highwater replicate`: creates a source connector, and a SQL sink that reads the source's trail
-//! topic. Depends on the `capture` and `endpoint` modules.
+//! `highwater replicate`: creates a source connector, and a sink that reads the source's trail
+//! topic. This file handles SQL targets, `iceberg` handles Iceberg, and `launch` has their common steps.
+//! Depends on the `capture` and `endpoint` modules.
 //!
 //! Before the start, `checks` and `obstacles` reject an unsafe or unusable target database.
 //! `unlisted` checks the target if the source is SQL Server or Oracle. `evolution` chooses how
@@ -16,6 +17,10 @@ mod evolution;
 mod first_copy;
 pub(super) mod goal;
 mod hidden_triggers;
+mod iceberg;
+mod iceberg_copies;
+mod iceberg_readers;
+mod launch;
 mod log_position;
 mod obstacles;
 mod pg_dump;
@@ -24,32 +29,31 @@ mod replaced;
 pub(super) mod schema;
 mod unlisted;
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
-use highwater_connector::qualified_name;
-use highwater_verify::{Database, TableName};
+use highwater_verify::Database;
 use serde_json::{Map, Value, json};
 
 use self::copies::Copies;
 use self::evolution::Evolution;
 use self::first_copy::FirstCopy;
 use self::goal::Goal;
+use self::launch::Launch;
 use self::schema::Schema;
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::replicate::{ReplicateArguments, SchemaLevel};
-use super::capture::plan::{PASSWORD, Plan, Request, TABLES, TRAIL, tables_of};
-use super::capture::{self, RETRY, existing};
+use super::capture::plan::{PASSWORD, Plan, Request, TABLES, TRAIL};
+use super::capture::{self, RETRY};
 use super::connector::configs;
 use super::connector::outcome::failure;
 use super::cutover::marker::{self, refuse_resumption};
-use super::doctor;
 use super::endpoint::{Endpoint, connector_only};
+use super::lake::LakeTarget;
 use crate::error::{CliError, Exit};
-use crate::output::{self, Output, items, shell_word};
+use crate::output::{self, Output, shell_word};
 use crate::server::Plugins;
 
 const SINK_URL: &str = "connection.url";
@@ -65,6 +69,10 @@ pub(crate) async fn run(
     plugins: Plugins,
 ) -> Result<(), CliError> {
     let ReplicateArguments { urls, tables, name, set, .. } = arguments;
+    let lake = LakeTarget::parse(&urls.target)?;
+    if lake.is_some() {
+        iceberg::refuse_sql_flags(arguments)?;
+    }
     let source = match connector_only(&urls.source) {
         Some(product) if arguments.schema.is_some_and(|level| level != SchemaLevel::None) => {
             let what = format!("--schema cannot copy the definitions of {product}");
@@ -74,12 +82,18 @@ pub(crate) async fn run(
         Some(_) => None,
         None => Some(Endpoint::parse("source", &urls.source)?),
     };
-    let target = Endpoint::parse("target", &urls.target)?;
     source.iter().filter_map(Endpoint::pooler_warning).for_each(output::note);
     let request =
         Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
     let plan = Plan::new(&request, plugins, &capture::variable)?;
     let sink = format!("{}-sink", plan.name);
+    if let Some(target) = lake {
+        return Box::pin(
+            iceberg::Pipeline { arguments, plan, sink, source, target }.run(cli, plugins),
+        )
+        .await;
+    }
+    let target = Endpoint::parse("target", &urls.target)?;
     let (checked, evolution, is_evolution_chosen, may_bypass_links) = Default::default();
     let mut pipeline = Pipeline {
         arguments,
@@ -95,20 +109,14 @@ pub(crate) async fn run(
     if arguments.dry_run {
         return pipeline.print_sql().await;
     }
-    let is_done = Cell::new(false);
-    let foreground = (!arguments.detach).then_some(&arguments.foreground);
-    capture::with_server(cli, foreground, plugins, async |api, _, is_foreground| {
-        pipeline.run(api, cli.output, is_foreground).await.inspect(|()| is_done.set(true))
-    })
-    .await?;
-    // A signal stops the foreground server without an error, but a script must not take that for success.
-    if arguments.until_caught_up && !is_done.get() {
-        let what = "the command was stopped before the target had caught up";
-        return Err(CliError::new(Exit::Failed, "REPLICATE_INTERRUPTED", what)
-            .kept("the connectors and their positions")
-            .remedy(RETRY));
-    }
-    Ok(())
+    launch::with_server(
+        cli,
+        arguments,
+        &arguments.foreground,
+        plugins,
+        async |api, is_foreground| pipeline.run(api, cli.output, is_foreground).await,
+    )
+    .await
 }
 
 struct Pipeline<'a> {
@@ -153,11 +161,6 @@ fn name_taken(what: String, alternative: &str) -> CliError {
         .remedy(format!("add --name NAME for a separate pipeline; or, {alternative}"))
 }
 
-/// Returns true if the connector has stored a position, possibly before it was deleted and recreated.
-async fn has_offset(api: &Api, name: &str) -> Result<bool, CliError> {
-    Ok(!items(&api.get(&path(name, "/offsets")).await?["offsets"]).is_empty())
-}
-
 /// Returns a sink's `table.name.format`, with `${topic}` and `${source.name}` replaced by the name
 /// of the trail topic. Returns `None` if no format is set.
 pub(super) fn table_format(sink: &Value) -> Option<String> {
@@ -165,20 +168,6 @@ pub(super) fn table_format(sink: &Value) -> Option<String> {
         TABLE_FORMATS.iter().find_map(|key| sink[key].as_str().filter(|it| !it.is_empty()))?;
     let trail = sink["topics"].as_str()?;
     Some(format.replace("${topic}", &trail.replace('.', "_")).replace("${source.name}", trail))
-}
-
-/// Returns true if the trail topic that a sink reads exists, and at least one record has ever been
-/// written to it.
-async fn has_records(api: &Api, sink: &str) -> Result<bool, CliError> {
-    match catch_up::trail_end(api, sink).await {
-        Err(error) if error.code == "REQUEST_INVALID" => Ok(false),
-        end => Ok(end?.offset > 0),
-    }
-}
-
-async fn create_stopped(api: &Api, name: &str, config: &Value) -> Result<(), CliError> {
-    let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
-    api.call(Method::POST, "/connectors", Some(&request)).await.map(drop)
 }
 
 /// Returns true if a source connector is configured to take an initial snapshot of the existing
@@ -217,10 +206,7 @@ impl Pipeline<'_> {
         format: Output,
         is_foreground: bool,
     ) -> Result<(), CliError> {
-        let stored = [
-            existing(api.get(&path(&self.plan.name, "/config")).await)?,
-            existing(api.get(&path(&self.sink, "/config")).await)?,
-        ];
+        let stored = launch::stored_configs(api, &self.plan.name, &self.sink).await?;
         stored[1].iter().for_each(|sink| self.target.keep_schema_of(sink));
         self.choose_evolution(api, &stored).await?;
         let is_checked = match self.check(api, &stored).await {
@@ -239,11 +225,7 @@ impl Pipeline<'_> {
         if let (false, Some(stored)) = (is_checked, &stored[1]) {
             sink.clone_from(stored);
         }
-        let findings = configs::check(api, &self.sink, &sink, true).await?.unwrap_or_default();
-        doctor::prerequisites(&findings, RETRY).map_err(|error| CliError {
-            what: error.what.replacen("the source", "the target", 1),
-            ..error
-        })?;
+        launch::check_sink(api, &self.sink, &sink).await?;
         if stored[1].is_none() && self.arguments.schema.is_none() {
             match self.source {
                 Some(_) => schema::note_conflict(&source, &sink),
@@ -266,12 +248,19 @@ impl Pipeline<'_> {
         if stored[1].is_none() {
             marker::forget(&self.target, &self.sink).await;
         }
-        self.start(api, [&source, &sink], &stored, schema.as_ref()).await?;
-        let text = self.summary(api, [&source, &sink], stored[1].is_some(), is_foreground);
-        match format {
-            Output::Text => output::line(&text)?,
-            Output::Json => output::note(&text),
-        }
+        let launch = Launch {
+            api,
+            arguments: self.arguments,
+            plan: &self.plan,
+            source: self.source.as_ref(),
+            sink: &self.sink,
+            source_config: &source,
+            sink_config: &sink,
+            stored: &stored,
+        };
+        self.start(&launch, schema.as_ref()).await?;
+        let facts = Vec::from_iter(self.verify_command(&launch).map(|command| ("Verify", command)));
+        launch.print_summary(format, &launch::place(self.target.place()), facts, is_foreground)?;
         let first_copy = FirstCopy::new(self.source.as_ref().map(|it| it.address().clone()));
         let copies = Copies::new(&mut self.target, &source, &sink).of_new_sink(stored[1].is_none());
         let mut goal = Goal::new(self.source.as_mut(), copies);
@@ -356,14 +345,7 @@ impl Pipeline<'_> {
     /// Connects to the source database. Returns `None` for SQL Server and Oracle, to which this
     /// command cannot connect directly.
     async fn connect_source(&mut self) -> Result<Option<Database>, CliError> {
-        let Some(source) = &mut self.source else { return Ok(None) };
-        let database = source.connect(STATEMENT_TIMEOUT).await?;
-        let password = source.part("password");
-        // A password that was typed replaces the one from the environment, but not one from --set.
-        if !password.is_empty() && !self.arguments.set.iter().any(|it| it.starts_with(PASSWORD)) {
-            self.plan.given.insert(PASSWORD.to_owned(), password.into());
-        }
-        Ok(Some(database))
+        launch::connect_source(self.source.as_mut(), &mut self.plan, self.arguments).await
     }
 
     /// Checks the source and target databases.
@@ -390,13 +372,11 @@ impl Pipeline<'_> {
                 return Ok(false);
             }
         }
-        let name = &self.plan.name;
         let tables_key = self.plan.key(TABLES);
         let has_other_tables =
             stored.as_ref().is_some_and(|it| it[tables_key] != config[tables_key]);
         if has_other_tables && stored_sink.is_none() {
-            let what = format!("connector {name} already exists, and captures other tables");
-            return Err(name_taken(what, "omit --tables to replicate those tables"));
+            return Err(launch::captures_other_tables(&self.plan.name));
         }
         let connectors = api.get("/connectors?expand=info").await?;
         if let Some(source) = &self.source {
@@ -485,118 +465,32 @@ impl Pipeline<'_> {
         Ok(config)
     }
 
-    /// Starts both connectors. Every step can be repeated after an interruption.
-    async fn start(
-        &self,
-        api: &Api,
-        [source, sink]: [&Value; 2],
-        stored: &[Option<Value>; 2],
-        schema: Option<&Schema>,
-    ) -> Result<(), CliError> {
-        let name = &self.plan.name;
+    /// Starts both connectors, and prepares the target's schema for a new sink.
+    async fn start(&self, launch: &Launch<'_>, schema: Option<&Schema>) -> Result<(), CliError> {
         // A failure of pg_dump must leave nothing behind.
         let mut copier = None;
         if let Some(schema) =
-            schema.filter(|_| stored[1].is_none() || self.arguments.schema.is_some())
+            schema.filter(|_| launch.stored[1].is_none() || self.arguments.schema.is_some())
         {
             copier = Some(schema.copier().await?);
         }
-        // Create the connectors stopped, so that offsets left by deleted connectors of the same
-        // names can be read before anything changes.
-        for ((name, config), stored) in [(name, source), (&self.sink, sink)].into_iter().zip(stored)
-        {
-            if stored.is_none() {
-                create_stopped(api, name, config).await?;
-            }
-        }
-        let has_history = has_offset(api, name).await?;
-        if stored[0].is_none()
-            && stored[1].is_none()
-            && !has_history
-            && has_records(api, &self.sink).await?
-        {
-            for connector in [&self.sink, name] {
-                api.call(Method::DELETE, &path(connector, ""), None).await?;
-            }
-            let trail = shell_word(&output::plain(&source[self.plan.key(TRAIL)]));
-            let what = format!(
-                "topic {trail} holds the changes of an earlier connector, which would reach the target"
-            );
-            return Err(name_taken(
-                what,
-                &format!("highwater topic delete {trail} --yes{}", capture::url_flag(api)),
-            ));
-        }
-        let is_stopped =
-            api.get(&path(&self.sink, "/status")).await?["connector"]["state"] == "STOPPED";
-        let is_sink_new = stored[1].is_none() || is_stopped && !has_offset(api, &self.sink).await?;
-        let kept = |error: CliError| {
-            let kept = format!("both connectors; to remove them: {}", self.removal(api, sink));
-            CliError {
-                kept: [error.kept.as_str(), &kept].join("; ").trim_start_matches("; ").to_owned(),
-                ..error
-            }
-        };
-        if let Some(schema) = schema.filter(|_| is_sink_new) {
+        let created = launch.create().await?;
+        let kept = |error| launch.with_removal(error);
+        if let Some(schema) = schema.filter(|_| created.is_sink_new) {
             let copier = match copier {
                 Some(copier) => copier,
                 None => schema.copier().await.map_err(kept)?,
             };
             schema.prepare(&copier, self.arguments.detach).await.map_err(kept)?;
         }
-        let [old_source, old_sink] =
-            [(&stored[0], source), (&stored[1], sink)].map(|(old, new)| old.as_ref().or(Some(new)));
-        capture::start(api, name, (source, self.plan.key(PASSWORD)), old_source)
-            .await
-            .map_err(kept)?;
-        if has_history
-            && is_sink_new
-            && has_snapshot_rows(source)
-            && (self.source.is_none() || !self.checked.tables.is_empty())
-        {
-            self.snapshot_again(api).await.map_err(kept)?;
-        }
-        capture::start(api, &self.sink, (sink, SINK_PASSWORD), old_sink).await.map_err(kept)
-    }
-
-    /// Requests a new snapshot from an existing source connector, to fill the target database of a
-    /// new sink. This is needed because retention may have deleted the initial snapshot's records.
-    async fn snapshot_again(&self, api: &Api) -> Result<(), CliError> {
-        let name = &self.plan.name;
-        output::note(&format!(
-            "connector {name} has run before; reading its tables again for the new target"
-        ));
-        if self.source.is_none() {
-            return request_snapshots(api, name, &copies::described_tables(api, name).await?).await;
-        }
-        // Requesting a partitioned table includes its partitions.
-        let is_listed = |name: &TableName| self.checked.tables.iter().any(|it| it.name == *name);
-        let roots = self.checked.tables.iter().filter(|it| !it.ancestors.iter().any(is_listed));
-        let tables: Vec<_> =
-            roots.map(|it| qualified_name(&it.name.schema, &it.name.table)).collect();
-        request_snapshots(api, name, &tables).await
-    }
-
-    fn removal(&self, api: &Api, sink: &Value) -> String {
-        let (name, at) = (&self.plan.name, capture::url_flag(api));
-        // MySQL has no slot, but the flag also deletes the offset, which is useless without the trail.
-        let steps = [
-            format!("connector delete {}", self.sink),
-            format!("connector delete {name} --drop-slot"),
-            format!("topic delete {} --yes", shell_word(&output::plain(&sink["topics"]))),
-        ];
-        steps.map(|step| format!("highwater {step}{at}")).join(" && ")
+        launch.start(created, self.source.as_ref().map(|_| &self.checked.tables[..])).await
     }
 
     /// Returns the `highwater verify` command line for this pipeline. Returns `None` if `verify`
     /// does not support the source database.
-    fn verify_command(&self, [config, sink]: [&Value; 2]) -> Option<String> {
-        let endpoints = [self.source.as_ref()?, &self.target];
-        let [source, target] = endpoints.map(|it| shell_word(&it.url(true)));
-        let mut verify = format!("highwater verify {source} {target}");
-        let given = Some(self.arguments.tables.join(",")).filter(|it| !it.is_empty());
-        let tables = given.or_else(|| config[TABLES].as_str().map(tables_of));
-        verify.extend(tables.map(|it| format!(" --tables {}", shell_word(&it))));
+    fn verify_command(&self, launch: &Launch<'_>) -> Option<String> {
+        let (mut verify, sink) =
+            (launch.verify_command(&self.target.url(true))?, launch.sink_config);
         verify.extend(table_format(sink).map(|it| format!(" --table-format {}", shell_word(&it))));
         // Without the server, verify cannot ask for the rules. It ignores padding by default.
         let is_rule = |key: &str| key.starts_with("convert.") && key != "convert.char.padding";
@@ -605,35 +499,5 @@ impl Pipeline<'_> {
             format!(" --sink-set {}", shell_word(&format!("{key}={}", output::plain(value))))
         }));
         Some(verify)
-    }
-
-    fn summary(
-        &self,
-        api: &Api,
-        [config, sink]: [&Value; 2],
-        is_resumed: bool,
-        is_foreground: bool,
-    ) -> String {
-        let mut facts = vec![("Status", format!("highwater status{}", capture::url_flag(api)))];
-        facts.extend(self.verify_command([config, sink]).map(|command| ("Verify", command)));
-        facts.push(("Remove", self.removal(api, sink)));
-        let ending = match is_foreground {
-            _ if self.arguments.detach => "The server continues to replicate.".to_owned(),
-            true => capture::foreground_note(self.plan.form),
-            false => "Ctrl-C stops the printing. The server continues to replicate.".to_owned(),
-        };
-        let place = |[host, port, database]: [&str; 3]| format!("{database} at {host}:{port}");
-        let [host, port] = ["database.hostname", "database.port"]
-            .map(|common| config[self.plan.key(common)].as_str().unwrap_or_default());
-        let source =
-            self.source.as_ref().map_or([host, port, &self.plan.database], Endpoint::place);
-        let [source, target] = [source, self.target.place()].map(place);
-        format!(
-            "{} database {source} into {target} as connectors {} and {}\n{}\n{ending}\n",
-            if is_resumed { "Resumed replicating" } else { "Replicating" },
-            self.plan.name,
-            self.sink,
-            output::facts(&facts),
-        )
     }
 }

@@ -1,7 +1,8 @@
 //! `highwater verify`: compares the tables of two databases, and prints the keys that differ.
 
+mod iceberg;
+
 use axum::http::Method;
-use highwater_connector::UrlForm;
 use highwater_database::conversion::Rules;
 use highwater_verify::{
     Cause, CopyOptions, Database, Difference, DifferenceKind, Engine, Listed, Note, Options, Scope,
@@ -19,6 +20,7 @@ use super::connector::outcome::failure;
 use super::connector::status::{RESTARTING, telling};
 use super::cutover::marker::is_released;
 use super::endpoint::{Endpoint, selected};
+use super::lake::LakeTarget;
 use super::pipeline::{Connector, Pipeline};
 use super::replicate::catch_up::{self, POLL_INTERVAL, through_outage};
 use super::replicate::{checks, path, table_format};
@@ -43,6 +45,9 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
         table_format: arguments.table_format.clone(),
         ignored_columns: arguments.ignore_columns.clone(),
     });
+    if let Some(target) = LakeTarget::parse(&arguments.urls.target)? {
+        return Box::pin(iceberg::run(cli, arguments, &target, options)).await;
+    }
     let is_known = |rest: &str| {
         ["db}", "schema}", "table}"].iter().any(|it| rest.starts_with(&format!("source.{it}")))
     };
@@ -55,7 +60,10 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     let given = given_rules(&arguments.sink_set)?;
     let [source, target] = Endpoint::both(&arguments.urls)?;
     if let Some(connector) = &arguments.connector {
-        wait_for_pipeline(&Api::of(cli)?, connector, &target).await?;
+        wait_for_pipeline(&Api::of(cli)?, connector, |sink| {
+            writes_to(sink, connector, target.place())
+        })
+        .await?;
     }
     let url_format = target.table_format(Some(&source));
     let named = source.tables(&arguments.tables);
@@ -63,16 +71,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     let [source, target] = &mut endpoints;
     let mut source = source.connect(options.base.statement_timeout).await?;
     let mut target = target.connect(options.base.statement_timeout).await?;
-    let form = url_form(&arguments.urls.source, plugins)?;
-    let tables = tables(&mut source, form, &named).await?;
-    for column in arguments.ignore_columns.iter().filter(|it| !it.is_empty()) {
-        if !source.has_column(column).await? {
-            let what =
-                format!("the source has no column {}, or the user cannot see it", safe(column));
-            return Err(CliError::unchanged(Exit::NotFound, INCOMPLETE, what)
-                .remedy("correct --ignore-columns"));
-        }
-    }
+    let tables = tables(&mut source, arguments, &named).await?;
     let (all, sinks) = (source.tables().await?, sinks_of(&mut target).await);
     let pipeline = match find_pipeline(cli, arguments, &endpoints, &sinks).await {
         Some((api, pipeline)) => match pipeline.configure(&api, &all, &mut options).await {
@@ -97,20 +96,13 @@ pub(crate) async fn run(cli: &Cli, arguments: &VerifyArguments) -> Result<(), Cl
     drop((source, target));
     let scope = Scope { tables: &tables, names: &names, is_whole: named.is_empty() };
     let comparison = Comparison::of(endpoints.each_mut(), scope, &options).await?;
-    let printed = match cli.output {
-        Output::Text => output::line(&comparison.text(true)),
-        Output::Json => output::json(&comparison.json()),
-    };
-    // A reader that has gone away must not turn a difference into exit code 0.
-    match printed.map_err(CliError::from) {
-        Err(error) if error.code != OUTPUT_CLOSED => Err(error),
-        _ => match comparison.outcome(pipeline.as_ref(), &all, arguments.strict) {
-            Err(error) if is_live && error.code == DIFFERENT => Err(error.remedy(
-                "the target has been cut over, so the rows that applications wrote to it differ from the \
-                 source. Correct any other difference in the target; a snapshot would delete those rows",
-            )),
-            outcome => outcome,
-        },
+    comparison.print(cli.output)?;
+    match comparison.outcome(pipeline.as_ref(), &all, arguments.strict) {
+        Err(error) if is_live && error.code == DIFFERENT => Err(error.remedy(
+            "the target has been cut over, so the rows that applications wrote to it differ from the \
+             source. Correct any other difference in the target; a snapshot would delete those rows",
+        )),
+        outcome => outcome,
     }
 }
 
@@ -159,6 +151,18 @@ impl Comparison {
         let notes =
             highwater_verify::notes(&mut source, &mut target, scope, options, &reports).await?;
         Ok(Self { reports, notes })
+    }
+
+    fn print(&self, format: Output) -> Result<(), CliError> {
+        let printed = match format {
+            Output::Text => output::line(&self.text(true)),
+            Output::Json => output::json(&self.json()),
+        };
+        // A reader that has gone away must not turn a difference into exit code 0.
+        match printed.map_err(CliError::from) {
+            Err(error) if error.code != OUTPUT_CLOSED => Err(error),
+            _ => Ok(()),
+        }
     }
 
     fn is_equal(&self) -> bool {
@@ -265,8 +269,12 @@ async fn find_pipeline(
 }
 
 /// Waits until a source connector and its sinks have delivered all changes committed so far to the
-/// `target` database.
-async fn wait_for_pipeline(api: &Api, connector: &str, target: &Endpoint) -> Result<(), CliError> {
+/// target. `is_target` selects those sinks.
+async fn wait_for_pipeline(
+    api: &Api,
+    connector: &str,
+    is_target: impl Fn(&Connector) -> bool,
+) -> Result<(), CliError> {
     let mut progress = output::Progress::new();
     progress.say(&format!("waiting for connector {}", safe(connector)));
     // Unlike the wait, this request fails at once if there is no server.
@@ -277,14 +285,18 @@ async fn wait_for_pipeline(api: &Api, connector: &str, target: &Endpoint) -> Res
         let [table, reason] = ["table", "reason"].map(|key| safe(plain(&stale[key])));
         output::note(&format!("warning  {table} is stale: {reason}"));
     }
-    let sinks = sinks_into(&connectors, connector, reached.trail.as_deref(), target.place());
+    let mut sinks = Connector::all(&connectors);
+    sinks.retain(|sink| {
+        reached.trail.as_deref().is_some_and(|trail| sink.config["topics"] == trail)
+            && is_target(sink)
+    });
     if sinks.is_empty() {
         output::note(&format!(
-            "warning  no SQL sink reads the trail of connector {} into this target, so only --recheck allows for lag",
+            "warning  no sink reads the trail of connector {} into this target, so only --recheck allows for lag",
             safe(connector)
         ));
     }
-    for sink in sinks {
+    for Connector { name: sink, .. } in &sinks {
         progress.say(&format!("waiting for connector {}", safe(sink)));
         tokio::select! {
             confirmed = catch_up::confirmed(api, sink, reached.offset) => confirmed?,
@@ -295,31 +307,14 @@ async fn wait_for_pipeline(api: &Api, connector: &str, target: &Endpoint) -> Res
     Ok(())
 }
 
-/// Returns the sinks that read only the topic `trail` and write to the database `target`.
+/// Returns true if a SQL sink writes to the database `target`.
 ///
 /// For the sink named `SOURCE-sink`, which `highwater replicate` creates, only the database name is
 /// compared, because a host can have several names.
-fn sinks_into<'a>(
-    connectors: &'a Value,
-    source: &str,
-    trail: Option<&str>,
-    target: [&str; 3],
-) -> Vec<&'a str> {
-    let [.., database] = target;
-    let is_wanted = |(name, connector): &(&String, &Value)| {
-        let config = &connector["info"]["config"];
-        let is_own = name.strip_suffix("-sink") == Some(source);
-        trail.is_some_and(|trail| config["topics"] == trail)
-            && checks::sink_place(config)
-                .is_some_and(|place| place == target || is_own && place[2] == database)
-    };
-    connectors
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(is_wanted)
-        .map(|(name, _)| name.as_str())
-        .collect()
+fn writes_to(sink: &Connector, source: &str, target: [&str; 3]) -> bool {
+    let is_own = sink.name.strip_suffix("-sink") == Some(source);
+    checks::sink_place(&sink.config)
+        .is_some_and(|place| place == target || is_own && place[2] == target[2])
 }
 
 /// Polls a connector's status until the connector fails, is paused or is stopped. Then returns an
@@ -345,12 +340,13 @@ pub(super) async fn halted(api: &Api, sink: &str) -> CliError {
     }
 }
 
-/// Lists the source tables to compare. Fails if a table in `named` does not exist.
+/// Lists the source tables to compare. Fails if a table in `named`, or an ignored column, does not exist.
 async fn tables(
     source: &mut Database,
-    form: &dyn UrlForm,
+    arguments: &VerifyArguments,
     named: &[String],
 ) -> Result<Vec<Listed>, CliError> {
+    let form = url_form(&arguments.urls.source, plugins)?;
     let all = source.tables().await?;
     let select = |names: &[String]| {
         let lists = table_lists(form, &source.name, names)?;
@@ -364,7 +360,16 @@ async fn tables(
             );
         }
     }
-    select(named)
+    let tables = select(named)?;
+    for column in arguments.ignore_columns.iter().filter(|it| !it.is_empty()) {
+        if !source.has_column(column).await? {
+            let what =
+                format!("the source has no column {}, or the user cannot see it", safe(column));
+            return Err(CliError::unchanged(Exit::NotFound, INCOMPLETE, what)
+                .remedy("correct --ignore-columns"));
+        }
+    }
+    Ok(tables)
 }
 
 fn safe(text: impl std::fmt::Display) -> String {

@@ -1,0 +1,209 @@
+//! Read-only access to a sink's tables, for the command line. Every call blocks.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::{AllowedPaths, ConnectorError, Problem};
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
+
+use crate::catalog::{Catalog, LoadedTable, TableName, TargetUrl};
+use crate::data::Value;
+use crate::error::Error;
+use crate::format::Type;
+use crate::settings::{self, Settings};
+use crate::sink::{Ledger, Origin};
+use crate::table::scan;
+
+type Result<T> = std::result::Result<T, ConnectorError>;
+
+/// A catalog, seen with the settings of one sink. Tables are named by their qualified names in the source.
+pub struct Inspector {
+    catalog: Arc<dyn Catalog>,
+    settings: Settings,
+}
+
+/// The owner and the columns of an Iceberg table.
+#[derive(Clone, Debug)]
+pub struct InspectedTable {
+    /// The sink connector that created the table, if any.
+    pub connector: Option<String>,
+    /// The columns in their order.
+    pub columns: Vec<InspectedColumn>,
+}
+
+/// A column of an [`InspectedTable`].
+#[derive(Clone, Debug)]
+pub struct InspectedColumn {
+    /// The column's name in the source.
+    pub name: String,
+    /// The internal name of the closest PostgreSQL type.
+    pub type_name: &'static str,
+}
+
+/// The progress that a sink has committed to its target.
+#[derive(Clone, Debug, Default)]
+pub struct CommittedState {
+    /// All tables have the effects of the records before this offset.
+    pub next_offset: u64,
+    /// The source tables that the sink knows, each with the reason why it needs a snapshot, if any.
+    pub tables: BTreeMap<String, Option<&'static str>>,
+}
+
+impl Inspector {
+    /// Connects to a target with a sink's configuration. Contacts only the servers that `url` names.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or a REST catalog cannot be reached.
+    pub fn open(url: &TargetUrl, config: &BTreeMap<String, String>) -> Result<Self> {
+        let invalid =
+            |problem: Problem| Error::Rejected(format!("{} {}", problem.key, problem.message));
+        let allowed = url.allowed(AllowedPaths::new("", [PathBuf::from("/")]));
+        let parsed = settings::definition()
+            .parse_known(config)
+            .map_err(|mut problems| invalid(problems.remove(0)))?;
+        let mut settings =
+            Settings::read(&parsed, &allowed, &std::env::temp_dir()).map_err(invalid)?;
+        settings.connector = config.get("name").cloned().unwrap_or_default();
+        Ok(Self { catalog: settings.target.connect()?, settings })
+    }
+
+    /// Returns true if the sink has a setting of this name.
+    pub fn is_setting(name: &str) -> bool {
+        settings::definition().keys().iter().any(|key| key.name == name)
+    }
+
+    /// Returns the namespace and the name of a source table's copy.
+    pub fn copy_name(&self, source: &str) -> [String; 2] {
+        let TableName { namespace, name } = self.settings.table_name(source);
+        [namespace, name]
+    }
+
+    /// Returns the time between the sink's commits.
+    pub const fn commit_interval(&self) -> Duration {
+        self.settings.interval
+    }
+
+    /// Returns the sink's progress, which is empty if the target has no checkpoint.
+    ///
+    /// # Errors
+    /// If the state table cannot be read.
+    pub fn state(&self) -> Result<CommittedState> {
+        let ledger = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default();
+        let tables = ledger.tables.iter().filter(|(_, entry)| !entry.is_removed);
+        Ok(CommittedState {
+            next_offset: ledger.next_offset.map_or(0, i64::unsigned_abs),
+            tables: tables.map(|(source, entry)| (source.clone(), entry.defect())).collect(),
+        })
+    }
+
+    /// Describes the copy of a source table, or returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If the table's metadata cannot be read.
+    pub fn table(&self, source: &str) -> Result<Option<InspectedTable>> {
+        self.catalog.peek(&self.settings.table_name(source))?.as_ref().map(describe).transpose()
+    }
+
+    /// Calls `take` with the named columns of each current row, as text. Booleans are 0 and 1,
+    /// fractions have no trailing zeros, instants are in UTC, and bytes are `\x` and hexadecimal digits.
+    ///
+    /// # Errors
+    /// If the table or a column does not exist, or a file cannot be read.
+    pub fn scan(
+        &self,
+        source: &str,
+        columns: &[&str],
+        take: &mut dyn FnMut(Vec<Option<String>>),
+    ) -> Result<()> {
+        let name = self.settings.table_name(source);
+        let changed =
+            || Error::NotFound(format!("table {name} or one of its columns no longer exists"));
+        let table = self.catalog.peek(&name)?.ok_or_else(changed)?;
+        let (known, fields) = (describe(&table)?.columns, &table.metadata.schema().fields);
+        let positions =
+            columns.iter().map(|name| known.iter().position(|column| column.name == *name));
+        let positions: Vec<_> = positions.collect::<Option<_>>().ok_or_else(changed)?;
+        for row in scan(self.catalog.storage(), &table.metadata)? {
+            let row = row?;
+            take(positions.iter().map(|at| text(&row[*at], &fields[*at].kind)).collect());
+        }
+        Ok(())
+    }
+}
+
+fn describe(table: &LoadedTable) -> Result<InspectedTable> {
+    let origin = Origin::of(table)?;
+    let columns = table.metadata.schema().fields.iter().enumerate().map(|(at, field)| {
+        // The sink appends a number to a name that differs from another only in case.
+        let source_name = origin.as_ref().and_then(|origin| origin.columns.get(at));
+        let source_name = source_name
+            .filter(|name| field.name.rsplit_once('_').is_some_and(|(stem, _)| stem == *name));
+        InspectedColumn {
+            name: source_name.unwrap_or(&field.name).clone(),
+            type_name: type_name(&field.kind),
+        }
+    });
+    Ok(InspectedTable {
+        columns: columns.collect(),
+        connector: origin.map(|origin| origin.connector),
+    })
+}
+
+const fn type_name(kind: &Type) -> &'static str {
+    match kind {
+        Type::Boolean => "bool",
+        Type::Int | Type::Long => "int8",
+        Type::Float => "float4",
+        Type::Double => "float8",
+        Type::Decimal { .. } => "numeric",
+        Type::Date => "date",
+        Type::Timestamp => "timestamp",
+        Type::Timestamptz => "timestamptz",
+        Type::Binary | Type::Fixed(_) => "bytea",
+        _ => "text",
+    }
+}
+
+fn text(value: &Value, kind: &Type) -> Option<String> {
+    const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+    Some(match (value, kind) {
+        (Value::Null | Value::Unchanged, _) => return None,
+        (Value::Boolean(flag), _) => u8::from(*flag).to_string(),
+        (Value::Integer(number), Type::Date | Type::Timestamp | Type::Timestamptz) => {
+            let is_date = *kind == Type::Date;
+            let micros = if is_date { number.saturating_mul(86_400_000_000) } else { *number };
+            match EPOCH.checked_add(SignedDuration::from_micros(micros)) {
+                Ok(moment) if is_date => moment.date().to_string(),
+                Ok(moment) => format!("{} {}", moment.date(), moment.time()),
+                Err(_) => number.to_string(),
+            }
+        }
+        (Value::Integer(number), _) => number.to_string(),
+        (Value::Float(number), _) => number.to_string(),
+        (Value::Decimal(unscaled), Type::Decimal { scale, .. }) => {
+            decimal(*unscaled, *scale as usize)
+        }
+        (Value::Decimal(unscaled), _) => unscaled.to_string(),
+        (Value::Bytes(bytes), Type::String) => String::from_utf8_lossy(bytes).into_owned(),
+        (Value::Bytes(bytes), _) => {
+            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            r"\x"
+                .chars()
+                .chain(digits.filter_map(|digit| char::from_digit(digit.into(), 16)))
+                .collect()
+        }
+    })
+}
+
+fn decimal(unscaled: i128, scale: usize) -> String {
+    let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let sign = if unscaled < 0 { "-" } else { "" };
+    match fraction.trim_end_matches('0') {
+        "" => format!("{sign}{whole}"),
+        fraction => format!("{sign}{whole}.{fraction}"),
+    }
+}

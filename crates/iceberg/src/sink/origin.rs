@@ -1,0 +1,21 @@
+//! The part of a table's checkpoint that matters to a reader.
+
+use super::checkpoint::{Checkpoint, Stored as _};
+use crate::catalog::LoadedTable;
+use crate::error::Result;
+
+pub(crate) struct Origin {
+    pub(crate) connector: String,
+    /// The source's names of the table's first fields.
+    pub(crate) columns: Vec<String>,
+}
+
+impl Origin {
+    /// Returns `None` if no sink created the table.
+    pub(crate) fn of(table: &LoadedTable) -> Result<Option<Self>> {
+        Ok(Checkpoint::read(table)?.map(|checkpoint| Self {
+            connector: checkpoint.connector,
+            columns: checkpoint.mapping.columns.into_iter().map(|column| column.name).collect(),
+        }))
+    }
+}

@@ -1,0 +1,35 @@
+"""The foreground server and the printed lines, with S3 and with a REST catalog."""
+
+# suite: part=iceberg/production full
+
+import re
+import subprocess
+
+from testing.e2e.iceberg.production import BucketTest, CatalogTest
+from testing.support import iceberg_readers as readers
+from testing.support.packages import python_with
+from testing.support.processes import free_ports
+
+
+class AnyTarget:
+    def test_a_foreground_server_stores_no_secret_and_the_printed_lines_work(self):
+        self.url += f"{'&' if '?' in self.url else '?'}region=us-east-1"
+        http, kafka = (f"127.0.0.1:{port}" for port in free_ports(2))
+        for _ in range(2):
+            self.change()
+            printed = self.replicate("--http-listen", http, "--kafka-listen", kafka, "--data-dir=own")
+        lines = dict(re.findall(r"^(Python|Verify) +(.*)", printed, re.MULTILINE))
+        imports, scan = lines["Python"].split("; ")
+        program = [python_with(readers.PYICEBERG), "-c", f"{imports}; print(len({scan}))"]
+        self.assertEqual(subprocess.check_output(program, env=self.environment()), b"4\n")
+        self.assertIn("All tables are equal", self.cli(lines["Verify"]))
+        for secret in self.secrets.values():
+            self.cli(f"grep -rqF {secret} own", code=1)
+
+
+class Bucket(AnyTarget, BucketTest):
+    pass
+
+
+class Catalog(AnyTarget, CatalogTest):
+    pass
