@@ -194,6 +194,8 @@ pub enum SnapshotMark {
     Last,
     /// A row of a snapshot that was requested while streaming.
     Incremental,
+    /// A record of a [baseline](crate::baseline). Its `source.snapshot` is that of `Incremental`.
+    Baseline,
 }
 
 /// The log position, transaction and time of a change. They are written to the record's `hw` header
@@ -242,7 +244,7 @@ impl Origin<'_> {
             Some(SnapshotMark::LastOfTable) => "last_in_data_collection",
             Some(SnapshotMark::True) => "true",
             Some(SnapshotMark::Last) => "last",
-            Some(SnapshotMark::Incremental) => "incremental",
+            Some(SnapshotMark::Incremental | SnapshotMark::Baseline) => "incremental",
         }
     }
 }

@@ -107,6 +107,10 @@ impl DatabaseSource for MySqlSource {
         Ok(())
     }
 
+    fn has_rows(settings: &Self::Settings, name: &TableName, known: &Known) -> bool {
+        *known != Known::Sequence && !settings.filter.is_signal_table(name)
+    }
+
     fn next_job(&mut self) -> Option<TableName> {
         self.schedule.next(&self.cx)
     }

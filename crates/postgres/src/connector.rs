@@ -162,12 +162,12 @@ impl SourceConnector for PostgresConnector {
         if name == highwater_cdc::rules::OLD_VALUES_REPORT {
             return old_values::report(&Settings::new(config)?).await.map(Some);
         }
-        if name != "snapshot" {
+        if name != "snapshot" && name != highwater_cdc::baseline::REPORT {
             return Ok(None);
         }
         let settings = Arc::new(Settings::new(config)?);
         let offset = offset.and_then(|offset| StoredOffset::read(offset).ok());
-        request::report(&settings, offset.unwrap_or_default(), topics).await.map(Some)
+        request::report(&settings, name, offset.unwrap_or_default(), topics).await.map(Some)
     }
 
     async fn order(

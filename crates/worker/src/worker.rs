@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use highwater_cdc::baseline::Baselines;
 use highwater_cdc::rules::{OLD_VALUES_REPORT, OldValues};
 use highwater_connector::{ConnectorError, Finding};
 use highwater_kafka::{ErrorCode, KafkaError};
@@ -88,6 +89,11 @@ impl Worker {
         let name = self.herder.names().into_iter().find(writes)?;
         let state = self.herder.status(&name).ok()?.state();
         Some((name, state.name()))
+    }
+
+    /// Returns the service with which new consumers start from the current rows.
+    pub fn baselines(&self) -> Arc<dyn Baselines> {
+        Arc::<Herder>::clone(&self.herder)
     }
 
     /// Returns the status and totals of every connector, ordered by name.

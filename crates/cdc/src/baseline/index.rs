@@ -104,9 +104,8 @@ impl SnapshotIndex {
     pub fn start(&self, tables: &[String]) -> Result<Start, Vec<String>> {
         let (mut offset, mut missing) = (self.next, Vec::new());
         for table in tables {
-            let start = self.marks.get(table).and_then(|marks| table_start(marks, self.next));
-            match start.filter(|start| start.is_complete) {
-                Some(start) => offset = offset.min(start.offsets.start),
+            match self.snapshot(table) {
+                Some(offsets) => offset = offset.min(offsets.start),
                 None => missing.push(table.clone()),
             }
         }
@@ -114,8 +113,19 @@ impl SnapshotIndex {
             return Err(missing);
         }
         // Consumers that start between the same two marks get equal filters.
+        Ok(Start { offset, filter: self.filter(self.marks_end()) })
+    }
+
+    /// Returns the offsets of the snapshot from which a new consumer can start a table.
+    pub fn snapshot(&self, table: &str) -> Option<Range<i64>> {
+        let start = table_start(self.marks.get(table)?, self.next)?;
+        start.is_complete.then_some(start.offsets)
+    }
+
+    /// Returns the offset after the last mark, rename or drop.
+    pub fn marks_end(&self) -> i64 {
         let ends = self.marks.values().filter_map(|marks| Some(marks.last()?.offset + 1));
-        Ok(Start { offset, filter: self.filter(ends.max().unwrap_or(0)) })
+        ends.max().unwrap_or(0)
     }
 
     /// Returns the filter with this [`Filter::until`]. The index must have seen the records from

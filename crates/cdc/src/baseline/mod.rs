@@ -9,6 +9,9 @@
 
 mod filter;
 mod index;
+mod source_tables;
+#[cfg(test)]
+mod tests;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,6 +19,7 @@ use highwater_connector::ConnectorError;
 
 pub use filter::Filter;
 pub use index::{SnapshotIndex, Start};
+pub use source_tables::{Ancestors, Missing, REPORT, ReadState, SourceTables, plan, request};
 
 /// The name of the header on a baseline's rows, marks and gaps.
 pub const HEADER: &str = "hw.baseline";

@@ -11,7 +11,7 @@ use highwater_connector::{
 use highwater_data::{JsonConverter, JsonOptions};
 
 use super::{Message, Route};
-use crate::change::{Change, Op, Row, SourceFields, ValueError};
+use crate::change::{Change, Op, Row, SnapshotMark, SourceFields, ValueError};
 use crate::debezium::Options;
 use crate::encode::{Format, JsonEncoder, ValuesEncoder};
 
@@ -108,7 +108,7 @@ impl RecordFactory {
                 key,
                 value,
                 other_key: other_key.map(if part == 2 { OtherKey::Old } else { OtherKey::New }),
-                headers: self.context.0.clone(),
+                headers: with_baseline(self.context.0.clone(), change.origin.snapshot),
                 ..self.empty(change, part, states, position(last == Some(part as usize)))
             });
         }
@@ -134,6 +134,7 @@ impl RecordFactory {
             out.push(SourceRecord {
                 partition: (!self.route.is_per_table()).then_some(0),
                 values: Some(Box::new(RecordValues { key, value, headers })),
+                headers: with_baseline(Vec::new(), change.origin.snapshot),
                 ..self.empty(change, part, states, position(last == Some(part as usize)))
             });
         }
@@ -237,6 +238,18 @@ impl RecordFactory {
         let values = RecordValues { key, value, headers: Vec::new() };
         SourceRecord { values: Some(Box::new(values)), ..record }
     }
+}
+
+/// Adds the header that marks a baseline's records.
+#[inline]
+fn with_baseline(
+    mut headers: Vec<(&'static str, Bytes)>,
+    mark: Option<SnapshotMark>,
+) -> Vec<(&'static str, Bytes)> {
+    if mark == Some(SnapshotMark::Baseline) {
+        headers.push((crate::baseline::HEADER, Bytes::from_static(b"1")));
+    }
+    headers
 }
 
 /// Builds a record for partition 0 of `topic` from an already encoded key and value. It is used for

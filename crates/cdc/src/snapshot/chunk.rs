@@ -124,7 +124,9 @@ impl<P, C, R> Chunk<P, C, R> {
         ends_snapshot: bool,
     ) -> impl Iterator<Item = Step<R>> + use<P, C, R> {
         // Marks tell a consumer that these are all rows, so a filtered snapshot has none (rule R2).
-        let has_marks = self.condition.is_none();
+        // A baseline has only the configured condition, and its consumers have no other rows.
+        let is_baseline = progress.is_baseline();
+        let has_marks = self.condition.is_none() || is_baseline;
         let marked = |progress: &mut Progress, edge| {
             progress.records += 1;
             Step::Advance(progress.clone(), has_marks.then_some((edge, progress.records - 1)))
@@ -147,6 +149,7 @@ impl<P, C, R> Chunk<P, C, R> {
         let rows = rows.map(move |(index, (row, frontier))| {
             let records = index + 1;
             let mark = match () {
+                () if is_baseline => SnapshotMark::Baseline,
                 () if is_scoped => SnapshotMark::Incremental,
                 () if ends_snapshot && records == after_rows => SnapshotMark::Last,
                 () if is_new && index == first => SnapshotMark::First,

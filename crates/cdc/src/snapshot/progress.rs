@@ -30,6 +30,12 @@ pub struct Progress {
     /// The id of the request that started the running snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     request: Option<String>,
+    /// Whether the running snapshot is a baseline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    baseline: bool,
+    /// The request of the newest baseline, unless it failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_baseline: Option<String>,
     /// Requests that wait for the running snapshot, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queued: Vec<QueuedSnapshot>,
@@ -75,6 +81,8 @@ impl Default for Progress {
             condition: None,
             tables: BTreeMap::new(),
             request: None,
+            baseline: false,
+            last_baseline: None,
             queued: Vec::new(),
         }
     }
@@ -167,6 +175,17 @@ impl Progress {
         (self.complete, self.scope, self.condition) = (false, scope, condition);
     }
 
+    /// Starts a baseline of `tables`.
+    pub fn begin_baseline(&mut self, request: String, tables: Vec<String>) {
+        self.begin(Some(tables), None);
+        (self.baseline, self.last_baseline) = (true, Some(request));
+    }
+
+    /// Returns true if the running snapshot is a [baseline](crate::baseline).
+    pub const fn is_baseline(&self) -> bool {
+        self.baseline
+    }
+
     /// Starts the oldest queued snapshot, if there is one.
     pub fn begin_queued(&mut self) {
         if !self.queued.is_empty() {
@@ -182,10 +201,11 @@ impl Progress {
         self.request.as_deref()
     }
 
-    /// Ends the running snapshot. Only the record count and the queued requests are kept.
+    /// Ends the running snapshot. Only the record count and the requests are kept.
     pub fn end(&mut self) {
         let queued = std::mem::take(&mut self.queued);
-        *self = Self { records: self.records, queued, ..Self::default() };
+        let last_baseline = self.last_baseline.take();
+        *self = Self { records: self.records, queued, last_baseline, ..Self::default() };
     }
 
     /// Pauses or resumes the snapshot.

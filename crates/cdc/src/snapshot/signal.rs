@@ -14,6 +14,7 @@ type CheckCondition = fn(&str) -> Result<(), &'static str>;
 #[expect(missing_docs, reason = "one variant for each signal type")]
 pub enum Request {
     Snapshot { tables: Vec<String>, predicate: Option<String> },
+    Baseline { tables: Vec<String> },
     Pause,
     Resume,
     Stop,
@@ -106,6 +107,7 @@ impl Signal {
 fn request(kind: &str, data: Data, check: CheckCondition) -> Result<Request, Refusal> {
     match kind {
         "snapshot" => snapshot(data, check),
+        "baseline" if data.predicate.is_none() => Ok(Request::Baseline { tables: data.tables }),
         "snapshot-pause" => Ok(Request::Pause),
         "snapshot-resume" => Ok(Request::Resume),
         "snapshot-stop" => Ok(Request::Stop),

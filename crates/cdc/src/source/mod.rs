@@ -25,8 +25,9 @@ mod status;
 
 pub use cleanup::{Cleanup, TableRead, after_last_row, before_first_row};
 pub use jobs::{
-    CapturedTables, Command, Cursor, Ending, Job, Jobs, Outcome, Plan, TableJobs, TableReport,
-    check_partial_read, pending_requests, plan_action, snapshot_report,
+    BaselineOutcome, CapturedTables, Command, Cursor, Ending, Job, Jobs, Outcome, Plan, TableJobs,
+    TableReport, baseline_report, check_partial_read, pending_requests, plan_action,
+    snapshot_report,
 };
 pub use name::{Name, QualifiedName};
 pub use output::{Gap, NoRow, Output, Rejected, RowFault, SourceRow, Stamp};

@@ -350,8 +350,10 @@ impl Output {
         Gap { id, key, mut error, cause, dead_letter }: Gap,
         position: impl FnMut(bool) -> Arc<dyn Position>,
     ) -> Result<()> {
+        // A new consumer must not stop the changes of all others.
+        let is_baseline = change.origin.snapshot == Some(SnapshotMark::Baseline);
         let note = match self.settings.options.skips.note(&id) {
-            None if !self.is_tolerant => return Err(error),
+            None if !self.is_tolerant && !is_baseline => return Err(error),
             note => note.unwrap_or_default(),
         };
         error.what += &note;

@@ -41,6 +41,7 @@ fn moves_unread_rows(cx: &Context, child: &TableName, key: &Cascade) -> bool {
 /// started. A running snapshot is completed first.
 fn read_again(cx: &mut Context, name: &TableName) {
     let reason = "a foreign key changed its rows during a snapshot";
+    cx.jobs.fail_baseline(name, reason);
     let condition = cx.settings.snapshot_condition(name);
     cx.jobs.change_table(name, |table| {
         if table.jobs.iter().all(|job| job.cursor.began.is_some() || job.condition != condition) {
@@ -73,6 +74,15 @@ impl Delivery<'_> {
             let Some(child) = TableName::parse(&key.table) else { continue };
             if let Some(window) = self.window.as_mut().filter(|window| window.table == child) {
                 window.has_cascades = true;
+            }
+            // In a cycle, the action passes through rows that a new consumer may not have yet.
+            let is_cycle = key.table_id == key.parent_id
+                || Some(&key.table_id) == layout.definition.id.as_ref();
+            let has_begun = self.cx.jobs.job(&child).is_some_and(|job| job.cursor.began.is_some());
+            if is_cycle && has_begun || is_update && moves_unread_rows(self.cx, &child, key) {
+                self.cx
+                    .jobs
+                    .fail_baseline(&child, "a foreign key changed its rows while it was read");
             }
             let job = self.cx.jobs.job(&child);
             let is_complete = has_parents && job.is_none_or(|job| !job.is_first);

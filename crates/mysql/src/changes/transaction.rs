@@ -172,6 +172,9 @@ impl Delivery<'_> {
             && key_of(layout, before) != key_of(layout, after)
         {
             let reason = "a key changed during the last snapshot, and its row was not logged whole";
+            if self.cx.jobs.fail_baseline(name, reason) {
+                return;
+            }
             // The job is appended, so that a table whose keys keep changing still completes a snapshot.
             self.cx.jobs.change_table(name, |table| {
                 let condition = table.jobs.front().and_then(|job| job.condition.clone());

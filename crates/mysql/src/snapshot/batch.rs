@@ -116,7 +116,7 @@ impl Batch {
     /// not in this snapshot (rule R2).
     fn clean_up(&mut self, cx: &mut Context, cleanup: Cleanup) -> Result<()> {
         let point = self.job.cursor.began.clone().map(|began| began.point).unwrap_or_default();
-        let mark = if self.job.is_first { SnapshotMark::True } else { SnapshotMark::Incremental };
+        let mark = self.job.mark();
         cleanup.op(&point).map_or(Ok(()), |op| self.record(cx, op, mark, false))
     }
 

@@ -125,7 +125,7 @@ impl Step<'_> {
         // The import of a tablespace causes the next snapshot.
         if may_pass && number != DISCARDED {
             schedule.retry_later(name, false);
-        } else if job.request.is_some() || number == DISCARDED {
+        } else if job.request.is_some() || job.is_baseline() || number == DISCARDED {
             tracing::warn!(code = error.code, "{what}");
             cx.jobs.end(name, Ending::Failed, Some(error.what));
         } else {

@@ -84,7 +84,9 @@ pub(crate) async fn open(mut cx: Context, stored: Option<&SourceOffset>) -> Resu
     if cx.offset.is_first && !cx.jobs.is_idle() {
         cx.jobs.notify(None, "STARTED", &[]);
     }
-    if settings.shared.snapshot == SnapshotMode::Always && cx.jobs.is_idle() {
+    if settings.shared.snapshot == SnapshotMode::Always
+        && cx.jobs.waiting().all(|(_, job)| job.is_baseline())
+    {
         for name in Captured(&cx).captured() {
             queue_again(&mut cx, &name, "snapshot.mode is always");
         }

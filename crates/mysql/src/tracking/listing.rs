@@ -175,7 +175,8 @@ impl Tracker {
             }
             // Its changes may be in the log already, so they are not held back.
             Newcomer::Appeared
-                if cx.shared().snapshot.reads_data() && cx.jobs.job(name).is_none() =>
+                if cx.shared().snapshot.reads_data()
+                    && cx.jobs.job(name).is_none_or(Job::is_baseline) =>
             {
                 queue_again(cx, name, APPEARED)
             }
@@ -261,7 +262,7 @@ impl Tracker {
                 UNLOGGED
             }
         };
-        if !cx.jobs.job(name).is_some_and(|job| job.replaces() && job.cursor.began.is_none()) {
+        if !cx.jobs.job(name).is_some_and(|job| job.repairs() && job.cursor.began.is_none()) {
             self.respond(cx, name, stale(cx, reason))?;
         }
         Ok(())

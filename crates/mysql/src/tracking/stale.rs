@@ -124,6 +124,7 @@ pub(crate) fn end_jobs(cx: &mut Context, name: &TableName) {
         cx.jobs.end(name, Ending::Failed, Some("it was dropped or renamed".to_owned()));
     }
     cx.jobs.change_table(name, |table| {
+        table.baseline = None;
         table.last.take_if(|last| last.request.is_none());
         table.last.iter_mut().for_each(|last| last.stale = None);
     });

@@ -123,7 +123,8 @@ pub(crate) fn table_read(job: &Job, settings: &SourceSettings, has_key: bool) ->
     // On a trail, a first snapshot that starts over must void the rows of its earlier attempt.
     let has_rows =
         if settings.is_per_table { job.cursor.is_repeat } else { job.cursor.is_returning };
-    TableRead { is_partial: job.condition.is_some(), is_repeat: !job.is_first || has_rows, has_key }
+    let is_repeat = !job.is_baseline() && (!job.is_first || has_rows);
+    TableRead { is_partial: job.condition.is_some(), is_repeat, has_key }
 }
 
 #[cfg(test)]

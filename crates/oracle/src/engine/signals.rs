@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
+use highwater_cdc::schema::new_id;
 use highwater_cdc::snapshot::{Refusal, Request, Signal};
+use highwater_connector::name_parts;
 
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
@@ -64,7 +66,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         };
         let outcome = match request {
-            Ok(request) => self.follow(request)?,
+            Ok(request) => self.follow(&id, request)?,
             Err(refusal) => Err(refusal),
         };
         self.progress.set_signal_offset(rule!("signal.once", Some(offset) => None));
@@ -80,13 +82,14 @@ impl<O: RecordOutput> Engine<O> {
         Ok(self.flush()?)
     }
 
-    fn follow(&mut self, request: Request) -> Result<Outcome, Stopped> {
+    fn follow(&mut self, id: &str, request: Request) -> Result<Outcome, Stopped> {
         if matches!(request, Request::Pause | Request::Stop) {
             // The snapshot may have been requested in the same batch of signals.
             self.begin_pending();
         }
         let done = match request {
             Request::Snapshot { tables, predicate } => return self.ask_for(&tables, predicate),
+            Request::Baseline { tables } => return Ok(self.begin_baseline(id, &tables)),
             Request::RefreshTables => self.refresh_tables()?,
             Request::LogState => self.state(),
             _ if !self.snapshots.progress.is_running() => {
@@ -98,6 +101,7 @@ impl<O: RecordOutput> Engine<O> {
             }
             Request::Stop => {
                 self.notify_progress("ABORTED", Vec::new());
+                self.snapshots.progress.last_baseline = None;
                 self.end_snapshot("stopped");
                 "The snapshot was stopped; the remaining rows will not be read.".to_owned()
             }
@@ -135,6 +139,28 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.change_snapshot(|it| it.progress.begin(Some(names), Some(predicate)));
         Ok(Ok(done))
+    }
+
+    /// Starts a baseline of the tables with these qualified names, unless a snapshot is due. The
+    /// sender asks again if that snapshot does not serve it.
+    fn begin_baseline(&mut self, id: &str, names: &[String]) -> Outcome {
+        self.begin_pending();
+        let progress = &self.snapshots.progress;
+        let parts: Vec<&str> = names.iter().map(String::as_str).chain([id]).collect();
+        let request = new_id(&parts);
+        if self.settings.output.topics.are_per_table() {
+            return Err(Refusal::Invalid("only a trail has baselines".to_owned()));
+        }
+        if progress.is_running() {
+            return Err(Refusal::Rejected("another snapshot is running".to_owned()));
+        }
+        if progress.last_baseline.as_ref() == Some(&request) {
+            return Ok("This baseline was already read.".to_owned());
+        }
+        let tables: Vec<String> = names.iter().map(|name| name_parts(name).join(".")).collect();
+        let done = format!("A baseline of {} begins.", tables.join(", "));
+        self.change_snapshot(|snapshots| snapshots.progress.begin_baseline(request, tables));
+        Ok(done)
     }
 
     /// Finds a captured table by name. An exact match is preferred to a case-insensitive one.

@@ -59,7 +59,10 @@ impl<O: RecordOutput> Engine<O> {
             ("table_done", chunk.is_last.to_string()),
         ];
         let rows = chunk.row_count();
-        self.repair_with(&chunk);
+        let is_baseline = self.snapshots.progress.is_baseline();
+        if !is_baseline {
+            self.repair_with(&chunk);
+        }
         let mut after = self.snapshots.progress.clone();
         chunk.advance(&mut after);
         let steps = chunk.steps(self.snapshots.progress.clone(), self.next_table(&after).is_none());
@@ -80,6 +83,9 @@ impl<O: RecordOutput> Engine<O> {
                         &position,
                         out,
                     )?;
+                    if is_baseline && let Some(mark) = self.records.last_mut() {
+                        mark.headers.push((highwater_cdc::baseline::HEADER, "1".into()));
+                    }
                 }
                 Step::Row(row, index, mark, progress) => {
                     let base = before_rows
@@ -99,6 +105,10 @@ impl<O: RecordOutput> Engine<O> {
                 }
             }
         }
+        // The snapshot report, which these events feed, describes the rows of all consumers.
+        if is_baseline {
+            return Ok(());
+        }
         self.say(&OpsEvent::new(OpsKind::SnapshotChunkDone, details));
         self.notify_chunk(&layout.table, rows, chunk.is_last.then_some("SUCCEEDED"));
         Ok(())
@@ -107,6 +117,10 @@ impl<O: RecordOutput> Engine<O> {
     /// Stops the snapshot of a table, and reports the reason.
     pub(super) fn skip_table(&mut self, table: &TableName, why: &str) {
         self.change_snapshot(|snapshots| snapshots.skip(&table.to_string()));
+        if self.snapshots.progress.is_baseline() {
+            tracing::warn!("the baseline of {table} failed: {why}");
+            return self.change_snapshot(|snapshots| snapshots.progress.last_baseline = None);
+        }
         let details = vec![("table", table.to_string()), ("skipped", why.to_owned())];
         self.say(&OpsEvent::new(OpsKind::SnapshotComplete, details));
         self.notify_chunk(table, 0, Some("SQL_EXCEPTION"));

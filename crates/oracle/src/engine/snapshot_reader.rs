@@ -179,6 +179,12 @@ impl<O: RecordOutput> Engine<O> {
             self.snapshots.fail(matches!(error.class, SnapshotTooOld | Timeout | OutOfMemory));
         tracing::warn!(%table, class = ?error.class, ?retry, "could not read a snapshot chunk");
         match (retry, error.class) {
+            (Retry::Exhausted(rows), class)
+                if class != Transient && self.snapshots.progress.is_baseline() =>
+            {
+                self.skip_table(table, &given_up(table, rows, error).what);
+                Ok(())
+            }
             // A predicate may fail on only some rows. A signal's sender must not be able to stop
             // the capture that way.
             (Retry::Exhausted(_), Unknown) if has_predicate => {
@@ -236,7 +242,9 @@ impl<O: RecordOutput> Engine<O> {
 
     fn unreadable(&mut self, table: &TableName, column: &ColumnLayout) -> Result<(), OracleError> {
         let why = format!("column {} has the unsupported type {}", column.name, column.type_name);
-        if self.settings.output.on_decode_error == OnDecodeError::DeadLetter {
+        if self.settings.output.on_decode_error == OnDecodeError::DeadLetter
+            || self.snapshots.progress.is_baseline()
+        {
             self.skip_table(table, &why);
             return Ok(());
         }

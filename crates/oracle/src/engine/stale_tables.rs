@@ -90,11 +90,13 @@ impl<O: RecordOutput> Engine<O> {
         if marks.is_empty() {
             return Vec::new();
         }
-        let waiting = self.pending().0;
+        let (waiting, snapshot) = (self.pending().0, &self.snapshots.progress);
         let names = self.captured().map(|version| version.table.to_string());
         names
             .filter(|name| marks.contains_key(name))
-            .filter(|name| !waiting.contains(name) && !self.snapshots.progress.wants(name))
+            .filter(|name| {
+                !waiting.contains(name) && (snapshot.is_baseline() || !snapshot.wants(name))
+            })
             .map(|table| StaleTable { table, reason: REASON.to_owned() })
             .collect()
     }

@@ -1,6 +1,7 @@
 //! Reports for operators: the journal, open transactions, snapshots and the composition of the
 //! redo.
 
+mod baseline;
 mod journal;
 mod redo_profile;
 mod snapshot;
@@ -37,6 +38,9 @@ pub(crate) async fn report(
 ) -> Result<Option<Value>, ConnectorError> {
     if name == "redo-profile" {
         return Ok(Some(session_factory::aside(move || profile(&*sessions, &settings)).await?));
+    }
+    if name == highwater_cdc::baseline::REPORT {
+        return Ok(Some(serde_json::json!(baseline::report(&settings, offset, topics).await?)));
     }
     if name == "snapshot" {
         return snapshot::report(&settings, offset, topics).await.map(Some);

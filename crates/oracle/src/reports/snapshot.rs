@@ -48,6 +48,7 @@ pub(super) async fn report(
     };
     topics.read(&settings.topics.ops, &mut take_event).await?;
     let Snapshot(progress) = Snapshot::read(stored.base.snapshot.as_deref())?;
+    let progress = if progress.is_baseline() { Progress::default() } else { progress };
     let tables = history.finish(&progress, &Pending::read(stored.base.snapshot_pending.as_deref()));
     Ok(json!({ "pending_requests": pending_requests, "tables": tables }))
 }

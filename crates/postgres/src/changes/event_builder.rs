@@ -527,6 +527,9 @@ impl EventBuilder {
         };
         let moved = after.key().filter(|key| before.and_then(|it| it.key()).as_ref() != Some(key));
         if let Some(key) = moved.filter(|_| after.has_unchanged()) {
+            if may_lack_row {
+                tracker.jobs.fail_baseline(&table.name, "a row had to be read for all consumers");
+            }
             tracker.repair(&table.name, key);
         }
     }

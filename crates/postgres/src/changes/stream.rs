@@ -398,8 +398,14 @@ impl Stream {
             self.incremental.reset(&name);
             delivery.note(notice);
         }
-        let read: HashSet<_> =
-            delivery.tracker.jobs.waiting().map(|(name, _)| name.clone()).collect();
+        let read: HashSet<_> = delivery
+            .tracker
+            .jobs
+            .tables()
+            .iter()
+            .filter(|(_, table)| table.has_common_job())
+            .map(|(name, _)| name.clone())
+            .collect();
         delivery.introduce(&mut revision, |name| read.contains(name));
         delivery.write_revision(&revision, items)?;
         for (name, reason) in omissions.iter().filter(|(name, _)| read.contains(name)) {

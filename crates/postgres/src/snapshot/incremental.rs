@@ -131,7 +131,8 @@ fn table_read(delivery: &Delivery, name: &TableName, job: &Job, has_key: bool) -
         is_partial: !job.replaces()
             || is_per_table && condition(&delivery.tracker, name, job).is_some(),
         // Release 0.2.0 did not store the flag, and always wrote the first mark.
-        is_repeat: is_per_table || job.cursor.is_repeat.unwrap_or(job.cursor.begun.is_none()),
+        is_repeat: is_per_table
+            || !job.is_baseline() && job.cursor.is_repeat.unwrap_or(job.cursor.begun.is_none()),
         has_key,
     }
 }
@@ -370,12 +371,12 @@ impl Incremental {
             active.is_unordered = true;
             return Ok(Step::Pausing(Instant::now()));
         }
-        let mark = if active.identity.replaces() && active.identity.request.is_none() {
+        let mark = if active.identity.repairs() && active.identity.request.is_none() {
             SnapshotMark::True
         } else {
             SnapshotMark::Incremental
         };
-        let stamp = Stamp::new(turn.passed, chunk.point.time_us, mark);
+        let mut stamp = Stamp::new(turn.passed, chunk.point.time_us, mark);
         if active.identity.cursor.is_repeat.is_none() && active.identity.cursor.begun.is_none() {
             let is_repeat =
                 Some(turn.delivery.output.shared.history.knows(&active.name.to_string()));
@@ -385,8 +386,12 @@ impl Incremental {
                 .change_job(&active.name, |job| job.cursor.is_repeat = is_repeat);
             active.identity.cursor.is_repeat = is_repeat;
         }
-        let replaces = active.identity.replaces() && active.identity.cursor.begun.is_none();
+        let replaces = active.identity.repairs() && active.identity.cursor.begun.is_none();
         let table = describe(&chunk, &stamp, replaces, turn)?;
+        // Every consumer needs the schema change that the description may have written.
+        if active.identity.is_baseline() {
+            stamp.mark = SnapshotMark::Baseline;
+        }
         match chunk.query.rows {
             Rows::Probe => begin(active, &table, &stamp, turn)?,
             Rows::All => {
@@ -441,12 +446,14 @@ impl Incremental {
         turn: &mut StepContext<'_>,
     ) -> Result<Step, ConnectorError> {
         let delivery = &mut *turn.delivery;
-        let stamp = Stamp::new(turn.passed, now_us(), SnapshotMark::True);
+        let mark = if job.is_baseline() { SnapshotMark::Baseline } else { SnapshotMark::True };
+        let stamp = Stamp::new(turn.passed, now_us(), mark);
         let description = delivery.newest(&active.name);
         let has_key =
             description.as_ref().is_some_and(|table| table.key_columns().next().is_some());
         let read = table_read(delivery, &active.name, job, has_key);
-        let is_repeat = job.cursor.is_read && job.cursor.is_repeat == Some(true);
+        let is_repeat =
+            job.cursor.is_read && job.cursor.is_repeat == Some(true) && !job.is_baseline();
         if (TableRead { is_repeat, ..read }).repeats_rows(&self.settings) {
             delivery.warnings.raise_repeated_rows(&active.name);
         }

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_cdc::baseline::{self, ReadState};
 use highwater_cdc::source::{
-    Plan, TableReport, check_partial_read, pending_requests, plan_action, snapshot_report,
+    Plan, TableReport, baseline_report, check_partial_read, pending_requests, plan_action,
+    snapshot_report,
 };
 use highwater_cdc::task::request::{Arguments, invalid, table_named};
 use highwater_connector::{ConnectorError, OperatorAction, Outcome, SideTopics};
@@ -122,12 +124,13 @@ fn outputs_of<'a>(inventory: &'a Inventory, name: &str) -> Result<Vec<&'a Table>
 }
 
 /// Builds the JSON report that shows each table's snapshot progress and the pending snapshot
-/// requests. It reads the state and signals topics.
+/// requests, or the `baseline` report. It reads the state and signals topics.
 ///
 /// # Errors
 /// When the log cannot be read, or the state is incomplete.
 pub(crate) async fn report(
     settings: &Arc<Settings>,
+    name: &str,
     offset: StoredOffset,
     topics: &dyn SideTopics,
 ) -> Result<Value, ConnectorError> {
@@ -138,6 +141,17 @@ pub(crate) async fn report(
     // A first start skips the existing requests.
     let next = if tracker.has_baseline() { tracker.header().next_signal } else { i64::MAX };
     let pending = pending_requests(settings, next, topics).await?;
+    if name == baseline::REPORT {
+        let outputs = tracker.tables().filter(|(_, state)| state.is_output());
+        let captured =
+            tracker.has_baseline().then(|| outputs.map(|(_, state)| &state.name).collect());
+        let mut report = baseline_report(settings, &pending, captured, &tracker.jobs);
+        if let Some(tables) = &mut report.tables {
+            let first = first::pending(&tracker).into_iter();
+            tables.extend(first.map(|name| (name.to_string(), ReadState::Snapshot)));
+        }
+        return Ok(serde_json::json!(report));
+    }
     let jobs = tracker.jobs.tables().iter();
     let mut tables: BTreeMap<_, _> =
         jobs.map(|(name, jobs)| (name.clone(), jobs.report(name))).collect();

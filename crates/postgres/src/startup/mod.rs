@@ -286,7 +286,7 @@ impl Starter<'_> {
             (*inventory, _) = survey::widen(settings, catalog, found, &tracker.files()).await?;
         }
         if settings.snapshot == SnapshotMode::Always && tracker.offset.state == State::Streaming {
-            let is_queued = |name| tracker.jobs.job(name).is_some_and(Job::replaces);
+            let is_queued = |name| tracker.jobs.job(name).is_some_and(Job::repairs);
             let names: Vec<_> =
                 inventory.outputs().map(|it| &it.name).filter(|it| !is_queued(it)).collect();
             names.into_iter().for_each(|name| tracker.jobs.queue(name, Job::default()));

@@ -1,7 +1,7 @@
 //! The keys and values of the records in the state topic, where the connector stores its per-table
 //! state.
 
-use highwater_cdc::source::{Ending, Outcome, TableJobs};
+use highwater_cdc::source::{BaselineOutcome, Ending, Outcome, TableJobs};
 use highwater_cdc::task::journal;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,8 @@ pub(crate) struct StoredSnapshots {
     snapshots: Snapshots,
     jobs: Vec<StoredJob>,
     last: Option<StoredOutcome>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    baseline: Option<BaselineOutcome>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -56,6 +58,8 @@ struct StoredJob {
     reason: Option<String>,
     request: Option<String>,
     rows: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    baseline: Option<String>,
 }
 
 /// The stored result of a table's last snapshot job.
@@ -78,28 +82,34 @@ impl StoredSnapshots {
         snapshots: Option<&Snapshots>,
         jobs: Option<&TableJobs<JobCursor>>,
     ) -> Option<Self> {
-        let job =
-            |Job { cursor, reason, request, rows, .. }| StoredJob { cursor, reason, request, rows };
+        let job = |Job { cursor, reason, request, rows, baseline, .. }| StoredJob {
+            cursor,
+            reason,
+            request,
+            rows,
+            baseline,
+        };
         let outcome = |Outcome { state, rows, request, reason, stale }| match state {
             Ending::Stale => StoredOutcome { stale: stale.or(reason), ..StoredOutcome::default() },
             ending => StoredOutcome { ending, rows, request, reason, stale },
         };
-        let TableJobs { jobs, last } = jobs.cloned().unwrap_or_default();
+        let TableJobs { jobs, last, baseline } = jobs.cloned().unwrap_or_default();
         let stored = Self {
             snapshots: snapshots.cloned().unwrap_or_default(),
             jobs: jobs.into_iter().map(job).collect(),
             last: last.map(outcome),
+            baseline,
         };
         (stored != Self::default()).then_some(stored)
     }
 
     pub(super) fn split(self) -> (Snapshots, TableJobs<JobCursor>) {
-        let job = |StoredJob { cursor, reason, request, rows }| {
+        let job = |StoredJob { cursor, reason, request, rows, baseline }| {
             let condition = match &cursor.scope {
                 Scope::Where(condition) => Some(condition.clone()),
                 _ => None,
             };
-            Job { is_first: false, request, reason, condition, rows, cursor }
+            Job { is_first: false, request, reason, condition, baseline, rows, cursor }
         };
         let outcome = |StoredOutcome { ending, rows, request, reason, stale }| Outcome {
             state: ending,
@@ -109,6 +119,6 @@ impl StoredSnapshots {
             stale,
         };
         let jobs = self.jobs.into_iter().map(job).collect();
-        (self.snapshots, TableJobs { jobs, last: self.last.map(outcome) })
+        (self.snapshots, TableJobs { jobs, last: self.last.map(outcome), baseline: self.baseline })
     }
 }

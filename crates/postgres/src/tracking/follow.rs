@@ -47,7 +47,8 @@ impl Tracker {
         let is_settled = |name: &TableName| {
             let jobs = self.jobs.tables().get(name);
             self.snapshots(name).and_then(|it| it.first.as_ref()).is_none_or(is_passed)
-                && jobs.is_none_or(|table| table.jobs.is_empty() && table.stale_reason().is_none())
+                && jobs
+                    .is_none_or(|table| !table.has_common_job() && table.stale_reason().is_none())
         };
         let mut names = old.output.iter().chain([name]);
         self.settings.follows_ids

@@ -134,7 +134,7 @@ impl Tracker {
 
     /// Ends a table's current job. `failure` is the cause if the job did not complete.
     pub(crate) fn end_job(&mut self, name: &TableName, ending: Ending, failure: Option<String>) {
-        if ending == Ending::Completed && self.jobs.job(name).is_some_and(Job::replaces) {
+        if ending == Ending::Completed && self.jobs.job(name).is_some_and(Job::repairs) {
             self.change_snapshots(name, |snapshots| snapshots.has_leftovers = false);
         }
         self.jobs.end(name, ending, failure);
@@ -162,6 +162,11 @@ impl Tracker {
     ///
     /// That happens when an UPDATE changes a row's key before a snapshot has delivered the row.
     pub(crate) fn repair(&mut self, name: &TableName, key: Key) {
+        if self.jobs.job(name).is_some_and(|job| job.cursor.repair.len() >= REPAIRS)
+            && self.jobs.fail_baseline(name, "too many keys changed while it was read")
+        {
+            return;
+        }
         self.jobs.change_table(name, |table| {
             if table.jobs.is_empty() {
                 let cursor = JobCursor { is_read: true, ..JobCursor::new(Scope::Repair) };

@@ -54,6 +54,9 @@ impl SqlServer {
     /// Records that a table's snapshot is complete. The caller must refresh the session's clock
     /// after reading the last row, because that time is stored as the snapshot's end.
     pub(crate) fn complete(&mut self, table: &Table) {
+        if self.context.jobs.job(&table.name).is_some_and(Job::is_baseline) {
+            return self.end_job(&table.name, Ending::Completed, None);
+        }
         let job = self.context.jobs.job(&table.name).filter(|_| table.layout.key.is_empty());
         let read = job.cloned().map(|job| KeylessRead { job, until: self.session.clock.now });
         self.context.state.change_table(&table.name, |state| state.keyless_read = read);
@@ -164,6 +167,7 @@ impl SqlServer {
     /// The snapshot may already include the change. Without a key, consumers cannot detect the
     /// duplicate.
     pub(crate) fn check_overlap(&mut self, table: &Table, commit_time: i64) {
+        self.check_baseline_overlap(&table.name, commit_time);
         let state = self.context.state.tables().get(&table.name);
         let read = state.and_then(|state| state.keyless_read.as_ref());
         let Some(read) = read.filter(|read| commit_time <= read.until + TIME_ROUNDING) else {
@@ -184,7 +188,10 @@ impl SqlServer {
         let jobs = &mut self.context.jobs;
         let reason = "it has no key and changed during its snapshot, so rows may be repeated";
         jobs.mark_stale(&table.name, reason.to_owned());
-        if voids_rows && retry.cursor.attempts < ATTEMPTS && jobs.job(&table.name).is_none() {
+        if voids_rows
+            && retry.cursor.attempts < ATTEMPTS
+            && jobs.job(&table.name).is_none_or(Job::is_baseline)
+        {
             jobs.queue(&table.name, retry);
         }
     }

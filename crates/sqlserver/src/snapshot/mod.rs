@@ -5,6 +5,7 @@
 //! that applies rows by key converges to the source table.
 
 mod ending;
+mod keyless_baseline;
 pub(crate) mod request;
 mod schedule;
 
@@ -38,6 +39,7 @@ pub(crate) struct Snapshots {
     reader: Option<Connection>,
     /// The tables whose last snapshot statement was blocked by a lock.
     blocked: BTreeMap<TableName, schedule::Backoff>,
+    unconfirmed: Option<keyless_baseline::Unconfirmed>,
 }
 
 /// The position from which a restart resumes after a given snapshot row. It is converted to a full
@@ -103,6 +105,9 @@ impl SqlServer {
         let job = with_configured_condition(&self.settings, name, job);
         let stamp = self.stamp(&job, &table.order_text());
         let mut chunk = Chunk { table, job, stamp };
+        if let Some(read) = self.take_unconfirmed(name) {
+            return self.confirm(read, &mut chunk).await;
+        }
         let mut reader = match self.snapshots.reader.take() {
             Some(reader) => reader,
             None => self.open_reader().await?,
@@ -124,6 +129,9 @@ impl SqlServer {
         self.copy_progress_to_job();
         match end {
             ChunkEnd::More => self.context.jobs.notify_progress(name),
+            ChunkEnd::Last if chunk.job.is_baseline() && chunk.table.layout.key.is_empty() => {
+                self.await_changes(name).await?
+            }
             ChunkEnd::Last => self.finish(&mut chunk).await?,
             ChunkEnd::Failed(failure) => return self.fail(&chunk, failure).await.map(|()| false),
         }
@@ -319,7 +327,7 @@ impl SqlServer {
         let (lsn, position) = (self.context.offset.lsn, self.context.position());
         let point = lsn.to_string();
         let Some(op) = cleanup.op(&point) else { return Ok(()) };
-        let mark = if chunk.job.is_first { SnapshotMark::True } else { SnapshotMark::Incremental };
+        let mark = chunk.job.mark();
         let (table, origin) = (&chunk.table.schema, chunk.stamp.origin(mark));
         self.context
             .output

@@ -331,7 +331,7 @@ mod tests {
     fn a_first_snapshot_that_replaces_a_repair_does_not_continue_after_earlier_rows() {
         let first = Job::<Cursor> { is_first: true, ..Job::default() };
         let tag_in_trail = first.cursor.tag("id");
-        let mut table = TableJobs { jobs: [first].into(), last: None };
+        let mut table = TableJobs { jobs: [first].into(), ..TableJobs::default() };
         let reason = Some("a column was converted".to_owned());
         queue_repair(&mut table, Job { reason, cursor: Cursor::repeat(), ..Job::default() });
         assert_eq!(table.jobs.len(), 1);

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 
 use highwater_cdc::schema::SchemaChange;
 use highwater_cdc::source::{
-    self, Ending, EntryId, Header, Job, Jobs, Outcome, State, StateEntry, TableJobs,
+    self, BaselineOutcome, Ending, EntryId, Header, Job, Jobs, Outcome, State, StateEntry,
+    TableJobs,
 };
 use highwater_cdc::task::journal;
 use highwater_connector::Generation;
@@ -120,6 +121,8 @@ pub struct StoredTable {
     jobs: VecDeque<Job<Cursor>>,
     last: Option<StoredOutcome>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    baseline: Option<BaselineOutcome>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     unwritten_gap: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unwritten_changes: Vec<SchemaChange>,
@@ -152,8 +155,15 @@ impl StateEntry<SqlServer> for Entry {
             Self::Header(header) => return *state.header_mut() = header,
             Self::Table(name, table) => (name, *table.unwrap_or_default()),
         };
-        let StoredTable { capture, jobs, last, unwritten_gap, unwritten_changes, partitions } =
-            stored;
+        let StoredTable {
+            capture,
+            jobs,
+            last,
+            baseline,
+            unwritten_gap,
+            unwritten_changes,
+            partitions,
+        } = stored;
         let keyless_read = last
             .as_ref()
             .and_then(|last| Some(KeylessRead { until: last.read_until?, job: last.job.clone() }));
@@ -172,7 +182,7 @@ impl StateEntry<SqlServer> for Entry {
             reason: job.reason,
             stale,
         });
-        all_jobs.set(&name, TableJobs { jobs, last });
+        all_jobs.set(&name, TableJobs { jobs, last, baseline });
     }
 
     fn current(id: Self::Id, state: &State<SqlServer>, jobs: &Jobs<TableName, Cursor>) -> Self {
@@ -180,7 +190,7 @@ impl StateEntry<SqlServer> for Entry {
             return Self::Header(state.header().clone());
         };
         let (table, snapshots) = (state.tables().get(&name), jobs.tables().get(&name));
-        let TableJobs { jobs, last } = snapshots.cloned().unwrap_or_default();
+        let TableJobs { jobs, last, baseline } = snapshots.cloned().unwrap_or_default();
         let read = table.and_then(|table| table.keyless_read.as_ref());
         let last = last.map(|Outcome { state, rows, request, reason, stale }| {
             let job =
@@ -191,6 +201,7 @@ impl StateEntry<SqlServer> for Entry {
             capture: table.map(|table| table.capture),
             jobs,
             last,
+            baseline,
             unwritten_gap: table.and_then(|table| table.unwritten_gap.clone()),
             unwritten_changes: table
                 .map(|table| table.unwritten_changes.clone())

@@ -1,6 +1,6 @@
 //! Configuration keys that the worker defines only for sinks, with Kafka Connect's names.
 
-use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
+use highwater_connector::{Begin, Config, ConfigKey, Importance, KeyType, Problem};
 use highwater_kafka::{ConsumerSettings, OffsetReset, Subscription};
 
 use super::keys::{number, parse_only};
@@ -12,6 +12,7 @@ const TOPICS_REGEX: &str = "topics.regex";
 pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 pub(crate) const DEAD_LETTER_REPLICAS: &str = "errors.deadletterqueue.topic.replication.factor";
 const DEAD_LETTER_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
+const BEGIN: &str = "begin";
 const GROUP: &str = "consumer.override.group.id";
 const INSTANCE: &str = "consumer.override.group.instance.id";
 const RESET: &str = "consumer.override.auto.offset.reset";
@@ -45,6 +46,15 @@ const TOPIC_KEYS: &[ConfigKey] = &[
         Importance::High,
         "Regular expression matched against the entire names of the topics to read, including topics created \
          later. Internal topics are never read. Look-around and backreferences are not supported.",
+    ),
+    ConfigKey::new(
+        BEGIN,
+        KeyType::Choice(&["auto", "snapshot", "earliest", "now"]),
+        Some("auto"),
+        Importance::Medium,
+        "Where a sink without an offset starts. `snapshot`: the current rows of a trail's tables, then their \
+         changes. `earliest`: the retained history. `now`: the end of the topic. `auto`: `snapshot` for a SQL or \
+         Iceberg sink on a trail that has lost records, otherwise `earliest`.",
     ),
 ];
 
@@ -199,6 +209,8 @@ impl DeadLetterSettings {
 /// The worker's settings for one sink task.
 pub(crate) struct SinkSettings {
     pub(crate) consumer: ConsumerSettings,
+    /// The start of a sink without an offset. `None` leaves the choice to the sink.
+    pub(crate) begin: Option<Begin>,
     /// The dead-letter queue for records that cannot be processed, if one is configured.
     pub(crate) dead_letters: Option<DeadLetterSettings>,
 }
@@ -223,7 +235,13 @@ impl SinkSettings {
                 "is more than a third of session.timeout.ms",
             )]);
         }
-        Ok(Self { consumer, dead_letters })
+        let begin = match config.text(BEGIN) {
+            "snapshot" => Some(Begin::Snapshot),
+            "earliest" => Some(Begin::Earliest),
+            "now" => Some(Begin::Now),
+            _ => None,
+        };
+        Ok(Self { consumer, begin, dead_letters })
     }
 }
 

@@ -20,12 +20,24 @@ impl Herder {
     /// # Errors
     /// The connector or report does not exist, or the source or the log cannot be queried.
     pub(crate) async fn report(&self, name: &str, report: &str) -> Result<Value, Refusal> {
+        let (pipeline, report) = self.unredacted_report(name, report).await?;
+        Ok(pipeline.redactor.json(report))
+    }
+
+    /// Returns a report for the worker's own use. Redaction would alter a table or topic name that
+    /// contains a password's text.
+    pub(super) async fn unredacted_report(
+        &self,
+        name: &str,
+        report: &str,
+    ) -> Result<(Arc<SourcePipeline>, Value), Refusal> {
         let unknown = || unknown(name, "report", report);
         let pipeline = self.only_reader(name).await?.ok_or_else(unknown)?;
         let offset = self.offset_of(&pipeline).await?;
-        let SourcePipeline { connector, config, redactor, .. } = pipeline.as_ref();
+        let SourcePipeline { connector, config, .. } = pipeline.as_ref();
         let asked = connector.report(config, report, offset.as_ref(), &self.shared.cluster);
-        Ok(redactor.json(self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?))
+        let answer = self.answer(&pipeline, report, asked).await?.ok_or_else(unknown)?;
+        Ok((pipeline, answer))
     }
 
     /// Runs an operator action on a source connector.

@@ -7,6 +7,7 @@
 
 mod actions;
 mod barrier;
+mod baselines;
 mod connector_changes;
 mod connector_runner;
 mod error;
@@ -85,6 +86,7 @@ pub(crate) struct Herder {
     status_tail: tokio::sync::Mutex<Replay>,
     followers: Mutex<Vec<AbortHandle>>,
     probe: LogProbe,
+    trails: baselines::Trails,
 }
 
 /// A snapshot of a connector's stored configuration and task configurations.
@@ -114,6 +116,7 @@ impl Herder {
 
     async fn try_start(config: &WorkerConfig, plugins: &Plugins) -> Result<Arc<Self>, KafkaError> {
         let herder = Arc::new(restore::restore(config, plugins).await?);
+        herder.shared.baselines.get_or_init(|| Arc::<Self>::downgrade(&herder) as _);
         herder.update_wanted();
         if herder.leads() {
             herder.lead().await?;

@@ -59,6 +59,7 @@ pub(crate) async fn restore(
         worker: config.clone(),
         cluster: cluster.clone(),
         fences: Fences::new(topic, group, seen, assignment.subscribe()),
+        baselines: Default::default(),
         cleared_groups: Default::default(),
         lost_offsets,
         retention_probe: RetentionProbe::new(config),
@@ -85,6 +86,7 @@ pub(crate) async fn restore(
         pending_effects: Default::default(),
         acting: Default::default(),
         followers: Default::default(),
+        trails: Default::default(),
         probe: Default::default(),
     })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, Hold, LogRecord, Position, Receipt, SinkContext, SinkFailure,
+    Begin, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt, SinkContext, SinkFailure,
     SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem, SourceTask, StaleTable, Start,
     TableDescription, TaskStore, TopicPartition,
 };
@@ -104,6 +104,14 @@ impl SinkTask for Redacting<Box<dyn SinkTask>> {
 
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<(), ConnectorError> {
         self.inner.open(partitions).await.map_err(|error| self.redactor.error(error))
+    }
+
+    fn begin(&self, partition: &TopicPartition) -> Begin {
+        self.inner.begin(partition)
+    }
+
+    fn passed_transaction(&mut self, partition: &TopicPartition, hw: &Hw) {
+        self.inner.passed_transaction(partition, hw);
     }
 
     fn reads_raw(&self, record: &LogRecord) -> bool {

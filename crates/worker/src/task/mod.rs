@@ -18,4 +18,5 @@ mod topics;
 pub(crate) use fencing::Fences;
 pub(crate) use retention_probe::RetentionProbe;
 pub(crate) use runner::{TaskCommand, TaskHandle, failed};
-pub(crate) use shared::Shared;
+pub(crate) use schema_topic::table_descriptions;
+pub(crate) use shared::{Shared, SinkBaselines};

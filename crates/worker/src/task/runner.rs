@@ -468,7 +468,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             shared.remove_dead_members(&pipeline.sink.consumer.group).await;
             let task = sink_opening::open(&pipeline, cluster, stopped, is_paused, shown).await?;
             let _ = opened.send((task.activity(), Vec::new()));
-            task.telling(used).run().await
+            task.telling(used).within(Arc::clone(&shared)).run().await
         }
     }
 }

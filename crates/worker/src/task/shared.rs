@@ -1,9 +1,11 @@
 //! The state that all tasks of a worker share.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
+use highwater_cdc::baseline::Baselines;
 use highwater_connector::ConnectorError;
 use highwater_kafka::{Journal, OutgoingRecord};
 use tokio::sync::watch;
@@ -26,6 +28,13 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// transaction, but no later than `deadline`.
 pub(crate) type StopSignal = watch::Receiver<Option<Instant>>;
 
+/// The herder's services for a sink that starts from snapshots.
+#[async_trait]
+pub(crate) trait SinkBaselines: Baselines {
+    /// Returns true if a database source writes the trail, and is set to deliver existing rows.
+    async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError>;
+}
+
 /// The clients and state that all runners of a worker share.
 pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
@@ -35,6 +44,8 @@ pub(crate) struct Shared {
     /// The worker's settings.
     pub(crate) worker: WorkerConfig,
     pub(crate) retention_probe: RetentionProbe,
+    /// The herder, which is created after this state and before any task.
+    pub(crate) baselines: OnceLock<Weak<dyn SinkBaselines>>,
     pub(crate) fences: Fences,
     /// The consumer groups for which [`Self::remove_dead_members`] has already run.
     pub(crate) cleared_groups: tokio::sync::Mutex<BTreeSet<String>>,

@@ -23,6 +23,7 @@
 
 #![allow(clippy::expect_used, reason = "a test that cannot be set up must fail")]
 
+pub mod baselines;
 mod database;
 mod event;
 mod fault;
@@ -100,6 +101,11 @@ macro_rules! request_suite {
             a_pause_holds_requests_across_a_restart,
             a_whole_read_replaces_waiting_ones,
             too_many_partial_reads_become_a_whole_read
+        );
+        $crate::suite!(@tests baselines, $database:
+            equal_requests_share_one_baseline,
+            a_baseline_survives_a_crash_and_withholds_no_change,
+            a_table_without_a_key_has_a_baseline
         );
     };
 }

@@ -74,7 +74,7 @@ impl<D: Database> Pipeline<D> {
         self.signal(id, "execute-snapshot", &data);
     }
 
-    fn append_signal(&self, topic: String, record: OwnRecord) {
+    pub(crate) fn append_signal(&self, topic: String, record: OwnRecord) {
         let mut log = self.log();
         let records = &mut log.signals.entry(topic).or_default().records;
         let offset = i64::try_from(records.len()).expect("a small number");
@@ -91,17 +91,17 @@ impl<D: Database> Pipeline<D> {
         }
     }
 
-    /// Returns the report behind `highwater snapshot --status`.
-    async fn report(&mut self) -> Value {
+    /// Returns one of the connector's reports.
+    pub(crate) async fn report(&mut self, name: &str) -> Value {
         let (connector, config) = self.connector();
         let offset = self.log().offset.clone();
-        let report = connector.report(&config, "snapshot", offset.as_ref(), &*self.log).await;
+        let report = connector.report(&config, name, offset.as_ref(), &*self.log).await;
         report.expect("the report is built").expect("the report is known")
     }
 
     /// Returns a table's entry in the report, or null.
     pub(crate) async fn table_report(&mut self, table: &str) -> Value {
-        let report = self.report().await;
+        let report = self.report("snapshot").await;
         let mut entries = report["tables"].as_array().into_iter().flatten();
         let is_table = |entry: &&Value| unqualified(entry["table"].as_str().unwrap_or("")) == table;
         entries.find(is_table).cloned().unwrap_or_default()
@@ -110,7 +110,7 @@ impl<D: Database> Pipeline<D> {
     /// Runs until the task has taken an operator's request and the table has no job. Returns the table's report.
     pub(crate) async fn run_until_ended(&mut self, table: &str, request: &str) -> Value {
         self.run_until("the end of the snapshot", async |pipeline| {
-            let report = pipeline.report().await;
+            let report = pipeline.report("snapshot").await;
             let mut pending = report["pending_requests"].as_array().into_iter().flatten();
             !pending.any(|id| id == request) && !has_job(&pipeline.table_report(table).await)
         })

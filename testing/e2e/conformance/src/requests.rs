@@ -12,18 +12,18 @@ use crate::scenarios::{ROUTINGS, block_on, check};
 use crate::{Change, KEY, Options, Outcome, Requests, Routing, Row};
 
 /// A table without a key. Its name sorts after all others.
-const NOTES: &str = "zzz_notes";
-const NOTE_ROWS: usize = 4;
+pub(crate) const NOTES: &str = "zzz_notes";
+pub(crate) const NOTE_ROWS: usize = 4;
 
 /// The rows of a table whose snapshot has far more chunks than a task reads ahead of its polls.
-const MANY_ROWS: u32 = 120;
+pub(crate) const MANY_ROWS: u32 = 120;
 
 /// The number of partial snapshots that can wait for one table.
 const QUEUE_LIMIT: usize = 64;
 
-const SKIP_DELETES: &[(&str, &str)] = &[("skipped.operations", "d")];
+pub(crate) const SKIP_DELETES: &[(&str, &str)] = &[("skipped.operations", "d")];
 
-fn with_snapshot(routing: Routing) -> Options {
+pub(crate) fn with_snapshot(routing: Routing) -> Options {
     Options { routing, snapshot: true, ..Options::default() }
 }
 
@@ -31,12 +31,12 @@ fn with_signals() -> Options {
     Options { settings: SIGNALS, ..with_snapshot(Routing::Trail) }
 }
 
-fn between_marks(rows: usize) -> Vec<Op> {
+pub(crate) fn between_marks(rows: usize) -> Vec<Op> {
     [vec![Op::SnapshotBegin], vec![Op::Read; rows], vec![Op::SnapshotEnd]].concat()
 }
 
 /// Returns a pipeline that has delivered the first snapshot of five rows in each table.
-async fn running<D: Requests>(options: Options) -> Pipeline<D> {
+pub(crate) async fn running<D: Requests>(options: Options) -> Pipeline<D> {
     let mut pipeline = Pipeline::<D>::new(options).await;
     pipeline.fill(5).await;
     pipeline.catch_up().await;
@@ -53,7 +53,7 @@ async fn with_vanished_rows<D: Requests>(options: Options) -> Pipeline<D> {
 }
 
 /// Returns a pipeline that has delivered the first snapshot of all tables, the last of which is [`NOTES`].
-async fn with_notes<D: Requests>(options: Options) -> Pipeline<D> {
+pub(crate) async fn with_notes<D: Requests>(options: Options) -> Pipeline<D> {
     let mut pipeline = Pipeline::<D>::new(options).await;
     pipeline.fill(2).await;
     pipeline.database.create_table_without_key(NOTES).await;
@@ -67,13 +67,17 @@ async fn with_notes<D: Requests>(options: Options) -> Pipeline<D> {
 }
 
 /// Returns a pipeline with [`MANY_ROWS`] customers, which is not started.
-async fn with_many_customers<D: Requests>(options: Options) -> Pipeline<D> {
+pub(crate) async fn with_many_customers<D: Requests>(options: Options) -> Pipeline<D> {
     let mut pipeline = Pipeline::<D>::new(options).await;
     pipeline.commit(|model| (1..=MANY_ROWS).map(|id| model.insert(CUSTOMERS, id)).collect()).await;
     pipeline
 }
 
-async fn run_until_read<D: Requests>(pipeline: &mut Pipeline<D>, table: &str, rows: usize) {
+pub(crate) async fn run_until_read<D: Requests>(
+    pipeline: &mut Pipeline<D>,
+    table: &str,
+    rows: usize,
+) {
     let is_read = async |pipeline: &mut Pipeline<D>| {
         pipeline.operations(table).iter().filter(|op| **op == Op::Read).count() >= rows
     };

@@ -1,5 +1,7 @@
 //! Turns operators' requests and Debezium's signals into changes of the snapshot jobs.
 
+use std::collections::BTreeSet;
+
 use highwater_connector::{self as connector, CONNECTOR_NAME, OperatorAction, start_over_remedy};
 
 use super::{Cursor, Ending, Job, Jobs};
@@ -39,6 +41,7 @@ struct RequestedTable<N> {
 #[derive(Debug)]
 enum Kind<N> {
     Snapshot(Vec<RequestedTable<N>>),
+    Baseline(Vec<N>),
     /// Cancels the jobs of the tables that the patterns match, including tables that are gone.
     Stop {
         patterns: Patterns,
@@ -81,6 +84,11 @@ impl<N: Name> Command<N> {
                     RequestedTable { name, condition: predicate.clone(), refusal }
                 });
                 Ok(Kind::Snapshot(requested.collect()))
+            }
+            Ok(Request::Baseline { tables: names }) if !settings.is_per_table => {
+                let (names, mut captured) = (BTreeSet::from_iter(names), tables.captured());
+                captured.retain(|name| names.contains(&name.to_string()));
+                Ok(Kind::Baseline(captured))
             }
             Ok(Request::Stop) => Ok(Kind::Stop { patterns: Patterns::default(), matched: vec![] }),
             _ => Err("it is not a snapshot request".to_owned()),
@@ -160,6 +168,12 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     pub fn apply(&mut self, Command { id, kind }: Command<N>) {
         match kind {
             Ok(Kind::Snapshot(tables)) => self.request(&id, tables),
+            Ok(Kind::Baseline(tables)) => {
+                for name in tables {
+                    tracing::info!("a new consumer requested a baseline of {name}");
+                    self.queue(&name, Job { baseline: Some(id.clone()), ..Job::default() });
+                }
+            }
             Ok(Kind::Stop { patterns, matched }) => {
                 let is_named = |name: &&N| {
                     patterns.is_empty() || matched.contains(name) || patterns.matches(&name.plain())

@@ -5,6 +5,8 @@ use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
+use crate::SnapshotMark;
+
 /// The maximum number of queued snapshot jobs for one table. When it is exceeded, the queued jobs
 /// are replaced by one snapshot of the whole table.
 const WAITING_JOBS: usize = 64;
@@ -44,6 +46,9 @@ pub struct Job<C> {
     /// The SQL condition that rows must meet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub condition: Option<String>,
+    /// The id of the request, if the job is a [baseline](crate::baseline).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<String>,
     /// The number of rows delivered so far.
     #[serde(default)]
     pub rows: u64,
@@ -59,10 +64,31 @@ impl<C: Cursor> Job<C> {
         self.condition.is_none() && self.cursor.covers_table()
     }
 
+    /// Returns true if only new consumers receive the job's records.
+    pub const fn is_baseline(&self) -> bool {
+        self.baseline.is_some()
+    }
+
+    /// Returns true if the job replaces the rows of every consumer.
+    pub fn repairs(&self) -> bool {
+        self.replaces() && !self.is_baseline()
+    }
+
+    /// Returns the `source.snapshot` value of the job's begin and end marks.
+    pub const fn mark(&self) -> SnapshotMark {
+        if self.is_baseline() {
+            SnapshotMark::Baseline
+        } else if self.is_first {
+            SnapshotMark::True
+        } else {
+            SnapshotMark::Incremental
+        }
+    }
+
     /// Returns true if the job exists only because a user requested it, and the connector does not
     /// need it for correctness. If such a job fails, the task keeps running.
     pub const fn is_optional(&self) -> bool {
-        self.request.is_some() && self.reason.is_none()
+        self.is_baseline() || self.request.is_some() && self.reason.is_none()
     }
 
     /// Returns the reason to mark the table as stale if this job is abandoned. Returns `None` if
@@ -117,19 +143,42 @@ impl Outcome {
     }
 }
 
+/// The result of a table's last baseline.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BaselineOutcome {
+    /// The id of the request.
+    pub request: String,
+    /// The reason that the baseline is incomplete, if it is.
+    pub failure: Option<String>,
+}
+
 /// The queued snapshot jobs of one table, and the outcome of its last job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TableJobs<C> {
     /// The jobs in the order in which they run.
     pub jobs: VecDeque<Job<C>>,
-    /// The outcome of the last job.
+    /// The outcome of the last job that was not a baseline.
     pub last: Option<Outcome>,
+    /// The outcome of the last baseline, which says nothing about the rows of other consumers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<BaselineOutcome>,
 }
 
 impl<C: Cursor> TableJobs<C> {
     /// Adds a snapshot job to the table's queue, where it may replace other jobs. See
     /// [`Jobs::queue`](super::Jobs::queue) for the rules.
     pub fn queue(&mut self, mut job: Job<C>) {
+        if let Some(request) = &job.baseline {
+            let last = self.baseline.as_ref().filter(|last| last.failure.is_none());
+            // The sender asks again if the queued jobs leave no complete snapshot.
+            if self.jobs.is_empty() && last.is_none_or(|last| last.request != *request) {
+                self.jobs.push_back(job);
+            }
+            return;
+        }
+        if job.is_first || job.replaces() || self.jobs.len() >= WAITING_JOBS {
+            self.jobs.retain(|waiting| !waiting.is_baseline());
+        }
         if job.is_first {
             self.jobs.retain(|waiting| !waiting.is_first);
             return self.jobs.push_front(job);
@@ -160,6 +209,11 @@ impl<C: Cursor> TableJobs<C> {
         self.jobs.push_back(job);
     }
 
+    /// Returns true if a job is queued whose records all consumers receive.
+    pub fn has_common_job(&self) -> bool {
+        !self.jobs.iter().all(Job::is_baseline)
+    }
+
     /// Removes the job at `index`, records its outcome, and returns it.
     pub(super) fn end(
         &mut self,
@@ -168,6 +222,11 @@ impl<C: Cursor> TableJobs<C> {
         failure: Option<String>,
     ) -> Option<Job<C>> {
         let job = self.jobs.remove(index)?;
+        if let Some(request) = job.baseline.clone() {
+            let cancelled = || (state != Ending::Completed).then(|| "it was cancelled".to_owned());
+            self.baseline = Some(BaselineOutcome { request, failure: failure.or_else(cancelled) });
+            return Some(job);
+        }
         let was_stale = self.last.as_ref().and_then(Outcome::stale_reason).cloned();
         let stale = match state {
             Ending::Completed => was_stale.filter(|_| !job.replaces()),
@@ -182,6 +241,6 @@ impl<C: Cursor> TableJobs<C> {
     /// Returns the reason that consumers' rows of the table may be out of date. Returns `None` if
     /// they are up to date, or if a snapshot of the whole table is already queued.
     pub fn stale_reason(&self) -> Option<&String> {
-        self.last.as_ref()?.stale_reason().filter(|_| !self.jobs.iter().any(Job::replaces))
+        self.last.as_ref()?.stale_reason().filter(|_| !self.jobs.iter().any(Job::repairs))
     }
 }

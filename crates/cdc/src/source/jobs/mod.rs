@@ -14,8 +14,8 @@ use super::{Name, SourceSettings};
 use crate::SnapshotMark;
 use crate::debezium::side::Notification;
 pub use command::{CapturedTables, Command, Plan, check_partial_read, plan_action};
-pub use job::{Cursor, Ending, Job, Outcome, TableJobs};
-pub use report::{TableReport, pending_requests, snapshot_report};
+pub use job::{BaselineOutcome, Cursor, Ending, Job, Outcome, TableJobs};
+pub use report::{TableReport, baseline_report, pending_requests, snapshot_report};
 
 /// The sort key of a table in the snapshot queue. A table whose job has begun sorts first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -80,7 +80,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
             self.stale.remove(name);
             self.stale.extend(after.stale_reason().map(|_| name.clone()));
         }
-        if !after.jobs.is_empty() || after.last.is_some() {
+        if !after.jobs.is_empty() || after.last.is_some() || after.baseline.is_some() {
             self.tables.insert(name.clone(), after);
         }
         result
@@ -132,7 +132,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// An initial snapshot goes to the front of the table's queue. Any other job that reads the
     /// whole table replaces all of the table's jobs, even a running one, except an initial
     /// snapshot. A job that the connector started by itself is dropped if a waiting job will read
-    /// the same rows.
+    /// the same rows. A baseline is dropped if the table has any job.
     pub fn queue(&mut self, name: &N, job: Job<C>) {
         self.change_table(name, |table| table.queue(job));
     }
@@ -160,6 +160,15 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
                 self.notify(request, "COMPLETED", &[]);
             }
         }
+    }
+
+    /// Ends a table's current job as failed if it is a baseline, and returns true if it was.
+    pub fn fail_baseline(&mut self, name: &N, cause: &str) -> bool {
+        let is_baseline = self.job(name).is_some_and(Job::is_baseline);
+        if is_baseline {
+            self.end(name, Ending::Failed, Some(cause.to_owned()));
+        }
+        is_baseline
     }
 
     /// Cancels a table's snapshot jobs. Its initial snapshot cannot be cancelled and is kept.
@@ -196,7 +205,7 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     pub fn row_mark(&self, job: &Job<C>, row: u64, last: Option<SnapshotMark>) -> SnapshotMark {
         let has_no_rows = |table: &TableJobs<C>| table.last.is_none();
         match last {
-            _ if !job.is_first => SnapshotMark::Incremental,
+            _ if !job.is_first => job.mark(),
             Some(mark) => mark,
             None if row > 1 => SnapshotMark::True,
             None if self.tables.values().all(has_no_rows) => SnapshotMark::First,

@@ -4,10 +4,14 @@ use highwater_connector::{OwnRecord, SideTopics};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{Cursor, Ending, TableJobs};
+use super::{Cursor, Ending, Jobs, TableJobs};
+use crate::baseline::{ReadState, SourceTables};
 use crate::settings::signals_topic;
 use crate::snapshot::Signal;
 use crate::source::{Name, Result, SourceSettings};
+
+/// The most tables in one request for a baseline, which keeps the signal within its size limit.
+const BASELINE_TABLES: usize = 1_000;
 
 /// The state of one table's snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -30,10 +34,10 @@ pub struct TableReport {
 
 impl<C: Cursor> TableJobs<C> {
     /// Returns the status of the table's current snapshot job, or of its last job if none is
-    /// queued. Returns `None` if there is neither.
+    /// queued. Returns `None` if there is neither. Baselines are left out.
     pub fn report(&self, name: &impl Name) -> Option<TableReport> {
         let table = name.to_string();
-        if let Some(job) = self.jobs.front() {
+        if let Some(job) = self.jobs.iter().find(|job| !job.is_baseline()) {
             let state = if job.cursor.has_begun() { "reading" } else { "waiting" };
             let (reason, request) = (job.reason.clone(), job.request.clone());
             return Some(TableReport {
@@ -85,4 +89,31 @@ pub async fn pending_requests(
 /// Builds the JSON `snapshot` report from the ids of pending requests and the state of each table.
 pub fn snapshot_report(pending: &[String], tables: impl Iterator<Item = TableReport>) -> Value {
     json!({ "pending_requests": pending, "tables": tables.collect::<Vec<_>>() })
+}
+
+/// Builds the `baseline` report. `captured` is `None` until the source has stored its tables.
+pub fn baseline_report<N: Name, C: Cursor>(
+    settings: &SourceSettings,
+    pending: &[String],
+    captured: Option<Vec<&N>>,
+    jobs: &Jobs<N, C>,
+) -> SourceTables {
+    let entry = |name: &N| {
+        let failure = || jobs.tables().get(name)?.baseline.as_ref()?.failure.clone();
+        let state = match jobs.job(name) {
+            Some(job) if job.is_baseline() => ReadState::Baseline,
+            Some(_) => ReadState::Snapshot,
+            None => failure().map_or(ReadState::Idle, ReadState::Failed),
+        };
+        (name.to_string(), state)
+    };
+    SourceTables {
+        tables: captured.map(|names| names.into_iter().map(entry).collect()),
+        has_pending_signals: !pending.is_empty(),
+        reads_data: settings.snapshot.reads_data(),
+        takes_requests: settings.snapshot.streams(),
+        request_limit: BASELINE_TABLES,
+        signals_topic: signals_topic(&settings.scope),
+        signal_key: settings.scope.clone(),
+    }
 }

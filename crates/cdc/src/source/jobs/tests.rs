@@ -115,3 +115,30 @@ fn only_a_whole_read_removes_rows_and_only_if_deletes_are_delivered() {
     transformed.options.path = highwater_connector::RecordPath::Transformed;
     assert_eq!(after_last_row(&transformed, again), Nothing);
 }
+
+const BASELINE: &str = r#"{"id":"n","type":"baseline","data":{"tables":["s.t"]}}"#;
+
+#[test]
+fn a_baseline_never_takes_the_place_of_a_repair() {
+    let repair = Job { reason: Some("it changed".to_owned()), ..Job::default() };
+    let mut jobs = Jobs::new(&settings(&[]));
+    send(&mut jobs, BASELINE);
+    jobs.change_job(&table(), |job| job.cursor.is_begun = true);
+    jobs.queue(&table(), repair.clone());
+    send(&mut jobs, BASELINE);
+    assert_eq!(jobs.remove(&table()), TableJobs { jobs: [repair].into(), ..TableJobs::default() });
+}
+
+#[test]
+fn a_baseline_neither_sets_nor_clears_a_stale_mark() {
+    let mut jobs = Jobs::new(&settings(&[]));
+    send(&mut jobs, BASELINE);
+    jobs.change_job(&table(), |job| job.cursor.is_begun = true);
+    send(&mut jobs, STOP);
+    assert_eq!(jobs.stale_tables(), []);
+    jobs.mark_stale(&table(), "it changed".to_owned());
+    send(&mut jobs, BASELINE);
+    assert_eq!((jobs.waiting_count(), jobs.stale_tables().len()), (1, 1));
+    jobs.end(&table(), Ending::Completed, None);
+    assert_eq!(jobs.stale_tables().len(), 1);
+}

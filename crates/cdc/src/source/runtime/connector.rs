@@ -11,12 +11,15 @@ use highwater_connector::{
     OffsetDecision, OperatorAction, Outcome, Problem, RecordForm, SideTopics, SourceConnector,
     SourceOffset, SourcePartition, SourceTask, Topics, UrlForm,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::task::DatabaseTask;
 use super::{DatabaseSource, State, StoredOffset};
+use crate::baseline;
 use crate::settings::{signals_topic, state_topic};
-use crate::source::{Plan, Result, pending_requests, plan_action, snapshot_report};
+use crate::source::{
+    Plan, Result, baseline_report, pending_requests, plan_action, snapshot_report,
+};
 use crate::task::journal::{Mark, StoredRecords};
 
 type Properties = BTreeMap<String, String>;
@@ -157,17 +160,23 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
         offset: Option<&SourceOffset>,
         topics: &dyn SideTopics,
     ) -> Result<Option<Value>> {
-        if name != "snapshot" {
+        if name != "snapshot" && name != baseline::REPORT {
             return Ok(None);
         }
-        let settings = S::settings(config)?;
-        let (settings, mut records) = (settings.as_ref(), StoredRecords::<S::Entry>::default());
+        let own = S::settings(config)?;
+        let (settings, mut records) = (own.as_ref(), StoredRecords::<S::Entry>::default());
         topics.read(&state_topic(&settings.scope), &mut |record| records.add(&record)).await?;
         // A running task deletes superseded records, so the offset may no longer find its own.
         let newest = Self::state_mark(offset).map(|mark| Mark { sequence: u64::MAX, ..mark });
         let (state, jobs) = State::<S>::load(settings, records, newest);
         let next = state.header().signals.get(&signals_topic(&settings.scope)).copied();
         let pending = pending_requests(settings, next.unwrap_or(i64::MAX), topics).await?;
+        if name == baseline::REPORT {
+            let tables =
+                state.tables().iter().filter(|(name, table)| S::has_rows(&own, name, table));
+            let captured = next.map(|_| tables.map(|(name, _)| name).collect());
+            return Ok(Some(json!(baseline_report(settings, &pending, captured, &jobs))));
+        }
         let tables = jobs.tables().iter().filter_map(|(name, table)| table.report(name));
         Ok(Some(snapshot_report(&pending, tables)))
     }

@@ -207,7 +207,7 @@ pub trait DatabasePlugin: Sized + 'static {
 pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// The progress of a snapshot job.
     type Cursor: Cursor + Send;
-    /// The stored state of one captured table.
+    /// The stored state of one captured table. New consumers wait for the tables that have one.
     type TableState: Clone + PartialEq + Send;
     /// The source's stored state that belongs to no table, or `()`.
     type Header: Clone + Default + Send;
@@ -225,6 +225,11 @@ pub trait DatabaseSource: DatabasePlugin + CapturedTables<Self::Name> + Send {
     /// `snapshot.mode=initial_only` was complete. `open` is then called to read them.
     async fn has_added_tables(_context: &mut Context<Self>) -> bool {
         false
+    }
+
+    /// Returns false for an entry of the table state whose existing rows new consumers do not get.
+    fn has_rows(_settings: &Self::Settings, _name: &Self::Name, _state: &Self::TableState) -> bool {
+        true
     }
 
     /// Connects to the database and prepares to read.

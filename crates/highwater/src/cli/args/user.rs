@@ -51,7 +51,7 @@ Examples:
   highwater user change ann --users-file users.toml --revoke 'read topic shop.*'
   highwater user token ops --users-file users.toml --label ci --to-file ci.token
 A grant has the form 'OPERATION KIND NAME'.
-  OPERATION  read, write, create, delete, alter, describe, alter-configs, describe-configs or all
+  OPERATION  read, snapshot, write, create, delete, alter, describe, alter-configs, describe-configs or all
   KIND       topic, group, transactional-id, connector, stream, table, column, or cluster (no NAME)
   NAME       a resource name; a trailing * matches every name with that prefix";
 

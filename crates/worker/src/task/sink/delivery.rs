@@ -25,7 +25,8 @@ impl RunningSink {
     pub(crate) fn receive(&mut self, records: Vec<(TopicPartition, ReadRecord)>) {
         if !records.is_empty() {
             self.has_read = true;
-            self.batch = SinkBatch::of(records.into_iter().map(log_record).collect());
+            let records = records.into_iter().map(log_record).filter(|record| self.admits(record));
+            self.batch = SinkBatch::of(records.collect());
         }
         self.pass();
     }

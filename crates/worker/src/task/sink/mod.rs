@@ -1,7 +1,8 @@
 //! Runs a sink task.
 //!
 //! `poll_loop` consumes records, and `delivery` passes them to the sink. `offset_tracker` decides
-//! which offsets can be committed. `progress` measures the lag.
+//! which offsets can be committed. `progress` measures the lag. `starts` and `start_search` let a
+//! new sink start from snapshots, and hide baselines from the others.
 //!
 //! Dependency rule: this module must not import `source` or `runner`.
 
@@ -13,6 +14,8 @@ mod offset_tracker;
 mod poll_loop;
 mod progress;
 mod reporter;
+mod start_search;
+mod starts;
 pub(crate) mod startup;
 mod unconfirmed;
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
 use super::progress::SkipCount;
+use super::starts::Starts;
 use super::unconfirmed::Unconfirmed;
 use crate::config::{Stage, ToleranceDecision};
 use crate::plan::ConversionChain;
@@ -63,6 +64,7 @@ pub(crate) struct RunningSink {
     pub(super) skips: SkipCount,
     /// Whether the task has received a record since it last started.
     pub(super) has_read: bool,
+    pub(super) starts: Starts,
 }
 
 impl RunningSink {
@@ -79,6 +81,9 @@ impl RunningSink {
         }
         if !self.consumer.is_assigned() {
             return format!("Waiting for group {} to assign partitions", self.group);
+        }
+        if let Some(activity) = self.starts.activity() {
+            return activity;
         }
         match (&self.trouble, self.consumer.awaited()) {
             (Some(trouble), _) => trouble.clone(),
@@ -147,6 +152,7 @@ impl RunningSink {
 
     async fn turn(&mut self) -> Result<(), ConnectorError> {
         self.rewind();
+        self.take_starts(POLL).await?;
         self.context.collect().await?;
         let paused = *self.paused.borrow();
         self.task.set_paused(paused);
@@ -156,8 +162,9 @@ impl RunningSink {
                 self.put().await?;
             }
         }
+        self.pass_transactions();
         self.confirm();
-        if self.batch.is_empty() && !paused {
+        if self.batch.is_empty() && !paused && !self.starts.is_waiting() {
             self.consumer.resume();
         } else {
             self.consumer.pause();
@@ -172,7 +179,8 @@ impl RunningSink {
             .await
             .map_err(|error| group_error(&error))?;
         self.take(polled).boxed().await?;
-        if self.context.take_commit() || self.flushed.elapsed() >= self.flush_interval {
+        let is_asked = !self.starts.is_waiting() && self.context.take_commit();
+        if is_asked || self.flushed.elapsed() >= self.flush_interval {
             self.flush().await?;
         }
         self.report();
@@ -188,6 +196,12 @@ impl RunningSink {
             Polled::Assigned(offsets) => {
                 self.context.tracker().open(&offsets);
                 self.task.open(&offsets).await?;
+                let rewinds = self.context.rewinds.lock().clone();
+                for (partition, offset) in &offsets {
+                    if !rewinds.contains_key(partition) {
+                        self.search_start(partition, *offset, false);
+                    }
+                }
                 // Otherwise a flush would report the group's offsets as accepted.
                 self.rewind();
             }
@@ -218,6 +232,7 @@ impl RunningSink {
 
     async fn let_go(&mut self, partitions: Vec<TopicPartition>) {
         self.confirm();
+        self.starts.close(&partitions);
         self.unconfirmed.close(&partitions);
         self.task.close(&partitions).await;
         self.context.tracker().close(&partitions);
@@ -242,6 +257,7 @@ impl RunningSink {
             self.batch.forget(&partition);
             self.context.tracker().rewind(&partition, offset);
             self.unconfirmed.rewind(&partition, offset);
+            self.rewind_start(&partition, offset);
             // Commit before delivering more, or a crash would resume after the records that the
             // sink has lost.
             self.context.request_commit();

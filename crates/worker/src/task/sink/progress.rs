@@ -93,6 +93,8 @@ impl RunningSink {
     /// the `lag_probe` module measures the lag then.
     pub(super) fn measure(&self) {
         let Some(unread) = self.consumer.lag() else { return };
+        // A sink that waits for its snapshots has not caught up, even on an empty trail.
+        let unread = unread.max(self.starts.is_waiting().into());
         let (meter, now) = (&self.context.meter, Timestamp::now().as_millisecond());
         let waiting = self.batch.waiting().count() + self.unconfirmed.len();
         meter.measured.set(Some(now));

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use highwater_connector::ConnectorError;
-use highwater_kafka::Consumer;
+use highwater_kafka::{Consumer, OffsetReset};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
@@ -14,6 +14,7 @@ use super::context::WorkerSinkContext;
 use super::poll_loop::RunningSink;
 use super::progress::SkipCount;
 use super::reporter::Reporter;
+use super::starts::Starts;
 use super::unconfirmed::Unconfirmed;
 use crate::plan::SinkPipeline;
 use crate::secrets::redacting_task;
@@ -80,6 +81,7 @@ pub(crate) async fn open(
         steps: 0,
         skips,
         has_read: false,
+        starts: Starts::new(sink.begin, matches!(sink.consumer.reset, OffsetReset::Earliest)),
     })
 }
 

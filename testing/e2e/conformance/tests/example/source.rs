@@ -223,9 +223,10 @@ impl source::Cursor for Cursor {
 #[async_trait]
 impl DatabaseSource for Example {
     type Cursor = Cursor;
-    type TableState = ();
+    /// Only the list of tables is stored, for new consumers. JSON would read `()` as no entry.
+    type TableState = bool;
     type Header = ();
-    type Entry = source::Entry<QualifiedName, (), Cursor, ()>;
+    type Entry = source::Entry<QualifiedName, bool, Cursor, ()>;
     type LogEnd = u64;
 
     async fn open(mut context: Context<Self>, stored: Option<SourceOffset>) -> Result<Self> {
@@ -236,8 +237,9 @@ impl DatabaseSource for Example {
             Some(offset) => context.resume(offset).await?,
             None => context.begin(end, false).await?,
         }
-        if context.offset.state.is_none() && context.shared().snapshot.reads_data() {
-            for name in context.settings.captured(&client) {
+        for name in context.settings.captured(&client) {
+            context.state.set_table(&name, Some(true));
+            if context.offset.state.is_none() && context.shared().snapshot.reads_data() {
                 context.jobs.queue(&name, Job { is_first: true, ..Job::default() });
             }
         }
@@ -365,10 +367,11 @@ impl Example {
             context.output.change(&table, op, origin, source, |_| Arc::clone(&position))
         };
         let has_key = table.key_columns().next().is_some();
-        let read = TableRead { is_partial: !job.replaces(), is_repeat: !job.is_first, has_key };
+        let is_repeat = !job.is_first && !job.is_baseline();
+        let read = TableRead { is_partial: !job.replaces(), is_repeat, has_key };
         let opening = source::before_first_row(context.shared(), read).op(&point);
         if let Some(op) = opening.filter(|_| job.cursor.began.is_none()) {
-            write(context, op, stamp.origin(SnapshotMark::True))?;
+            write(context, op, stamp.origin(job.mark()))?;
         }
         let began = job.cursor.began.get_or_insert_with(|| stamp.point.clone()).clone();
         let is_final = context.jobs.waiting_count() == 1;
@@ -379,11 +382,11 @@ impl Example {
             let mark = context.jobs.row_mark(&job, job.rows, last);
             write(context, Op::Read(&cells(row)), stamp.origin(mark))?;
         }
-        context.jobs.change_job(&name, |stored| *stored = job);
+        context.jobs.change_job(&name, |stored| stored.clone_from(&job));
         if page.is_last {
             let cleanup = source::after_last_row(context.shared(), read);
             if let Some(op) = cleanup.op(&point) {
-                write(context, op, stamp.origin(SnapshotMark::True))?;
+                write(context, op, stamp.origin(job.mark()))?;
             } else if cleanup == Cleanup::Tombstones {
                 context.write_tombstones(&table, began, &mut stamp, source).await?;
             }

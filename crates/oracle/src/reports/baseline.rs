@@ -1,0 +1,86 @@
+//! The `baseline` report, which lists the captured tables for new consumers.
+
+use std::collections::BTreeSet;
+
+use highwater_cdc::baseline::{ReadState, SourceTables};
+use highwater_cdc::schema::SchemaHistory;
+use highwater_cdc::snapshot::{Pending, Request, Signal};
+use highwater_connector::{ConnectorError, OwnRecord, SideTopics, SourceOffset, name_parts};
+
+use crate::TableName;
+use crate::position::Position;
+use crate::settings::Settings;
+use crate::snapshot::{Snapshot, SnapshotMode};
+
+/// The most tables in one baseline. Their names are stored in the offset (rule P9).
+const REQUEST_LIMIT: usize = 16;
+
+pub(super) async fn report(
+    settings: &Settings,
+    offset: Option<&SourceOffset>,
+    topics: &dyn SideTopics,
+) -> Result<SourceTables, ConnectorError> {
+    let mut report = SourceTables {
+        reads_data: settings.snapshot.mode != SnapshotMode::OnSignal,
+        takes_requests: settings.snapshot.mode != SnapshotMode::Only,
+        request_limit: REQUEST_LIMIT,
+        signals_topic: settings.topics.signals.to_string(),
+        signal_key: settings.records.prefix.clone(),
+        ..SourceTables::default()
+    };
+    let Some(stored) = offset.map(Position::read).transpose()? else { return Ok(report) };
+    let mut requested = BTreeSet::new();
+    let mut take_signal = |record: OwnRecord| {
+        if stored.base.signal_offset < Some(record.offset.unsigned_abs())
+            && settings.takes_signal(record.key.as_deref())
+            && let Ok(Request::Baseline { tables }) =
+                Signal::read(&record.value.unwrap_or_default()).request
+        {
+            requested.extend(tables);
+        }
+    };
+    topics.read(&settings.topics.signals, &mut take_signal).await?;
+    let Snapshot(progress) = Snapshot::read(stored.base.snapshot.as_deref())?;
+    let Pending(pending) = Pending::read(stored.base.snapshot_pending.as_deref());
+    // The engine runs one snapshot at a time, and rejects a baseline meanwhile.
+    let is_busy = progress.is_running() || !pending.is_empty() || !progress.queued.is_empty();
+    let state = |table: &String| {
+        let is_running = progress.is_baseline() && progress.wants(&name_parts(table).join("."));
+        if is_running || requested.contains(table) {
+            ReadState::Baseline
+        } else if is_busy {
+            ReadState::Snapshot
+        } else {
+            ReadState::Idle
+        }
+    };
+    let tables = captured(settings, topics).await?;
+    report.has_pending_signals = !requested.is_empty();
+    // The first offset is stored before the tables are described.
+    let is_starting = progress.is_running() && progress.named_tables().is_empty();
+    report.tables = (!is_starting && !tables.is_empty())
+        .then(|| tables.iter().map(|table| (table.clone(), state(table))).collect());
+    Ok(report)
+}
+
+/// Returns the described tables that still exist and are still captured.
+async fn captured(
+    settings: &Settings,
+    topics: &dyn SideTopics,
+) -> Result<Vec<String>, ConnectorError> {
+    let mut descriptions = Vec::new();
+    let mut take = |record: OwnRecord| {
+        if let Ok(description) = serde_json::from_slice(&record.value.unwrap_or_default()) {
+            descriptions.push(description);
+        }
+    };
+    topics.read(&settings.topics.schema, &mut take).await?;
+    let filter = settings.tables.tables.clone().within(settings.database.pdbs.clone());
+    let is_captured = |name: &String| {
+        let mut parts = name_parts(name);
+        let (Some(table), Some(owner)) = (parts.pop(), parts.pop()) else { return false };
+        filter.captures(&TableName { pdb: parts.pop(), owner, table })
+    };
+    let current = SchemaHistory::new(descriptions).current();
+    Ok(current.iter().map(|description| description.table.clone()).filter(is_captured).collect())
+}

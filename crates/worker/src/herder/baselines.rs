@@ -1,0 +1,258 @@
+//! Finds the snapshots from which new consumers start, and requests the missing ones.
+//!
+//! Everything goes through the log: the source's state topic lists its tables, and its signals
+//! topic takes the request. Any server can therefore do this, wherever the source runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::baseline::{
+    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SourceTables,
+};
+use highwater_connector::text::shell_word;
+use highwater_connector::{ConnectorError, ErrorKind, Routing, schema_topic};
+use highwater_kafka::OutgoingRecord;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::{Herder, Refusal, ResourceKind};
+use crate::plan::SourcePipeline;
+use crate::storage::{TrailScan, log_error};
+use crate::task::{SinkBaselines, table_descriptions};
+
+/// The shortest pause between two reports of a source. Consumers that wait share the next one.
+const REPORT_PAUSE: Duration = Duration::from_millis(200);
+
+/// The shortest time between two requests for a table.
+const REQUEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// The number of reads of a table that may end without a usable snapshot (rule R8).
+const ATTEMPTS: u32 = 3;
+
+/// The time for which a table is not requested after its last attempt has failed.
+const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+
+const FAILED: &str = "BASELINE_FAILED";
+
+/// The trails on which consumers have started, by topic.
+#[derive(Default)]
+pub(super) struct Trails(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<Trail>>>>);
+
+impl Trails {
+    fn get(&self, topic: &str) -> Arc<Mutex<Trail>> {
+        Arc::clone(self.0.lock().entry(topic.to_owned()).or_default())
+    }
+}
+
+#[derive(Default)]
+struct Trail {
+    scan: TrailScan,
+    source: Option<Arc<Source>>,
+    attempts: BTreeMap<String, Attempts>,
+}
+
+/// The source connector of a trail, as of one moment.
+struct Source {
+    pipeline: Arc<SourcePipeline>,
+    report: SourceTables,
+    ancestors: Ancestors,
+    asked_at: Instant,
+    answered_at: Instant,
+}
+
+/// The requests for a table since it last had a usable snapshot.
+struct Attempts {
+    count: u32,
+    last: Instant,
+    given_up: Option<Instant>,
+}
+
+impl Trail {
+    /// Counts a request for those of `tables` that are due, and returns them.
+    fn attempt(
+        &mut self,
+        source: &Source,
+        tables: Vec<String>,
+    ) -> Result<Vec<String>, ConnectorError> {
+        self.attempts.retain(|_, past| past.given_up.is_none_or(|at| at.elapsed() < FAILURE_PAUSE));
+        let (now, mut due) = (Instant::now(), Vec::new());
+        for table in tables.into_iter().take(source.report.request_limit) {
+            match self.attempts.get_mut(&table) {
+                Some(past) if source.asked_at < past.last + REQUEST_PAUSE => {}
+                Some(past) if past.count >= ATTEMPTS => {
+                    past.given_up.get_or_insert(now);
+                    return Err(failed(source, &table));
+                }
+                _ => due.push(table),
+            }
+        }
+        for table in &due {
+            let count = self.attempts.get(table).map_or(0, |past| past.count) + 1;
+            self.attempts.insert(table.clone(), Attempts { count, last: now, given_up: None });
+        }
+        Ok(due)
+    }
+}
+
+impl Herder {
+    /// Reads the state of the database source that writes the trail `topic`, if there is one.
+    async fn trail_source(&self, topic: &str) -> Result<Option<Source>, ConnectorError> {
+        let writes = |name: &String| {
+            let Ok(plan) = self.plan(name) else { return false };
+            let routing = plan.topics.as_ref().map(|topics| &topics.routing);
+            matches!(routing, Some(Routing::Trail(trail)) if trail == topic)
+        };
+        let Some(connector) = self.names().into_iter().find(writes) else { return Ok(None) };
+        let asked_at = Instant::now();
+        let (pipeline, report) = match self.unredacted_report(&connector, baseline::REPORT).await {
+            Ok(answer) => answer,
+            Err(Refusal::Unknown(ResourceKind::Order, _)) => return Ok(None),
+            Err(Refusal::Connector(error) | Refusal::Source(error)) => return Err(error),
+            Err(other) => {
+                return Err(ConnectorError::again(FAILED, ErrorKind::Log, other.message()));
+            }
+        };
+        let Ok(report) = serde_json::from_value::<SourceTables>(report) else { return Ok(None) };
+        let ancestors = match report.tables {
+            Some(_) => Ancestors::new(
+                table_descriptions(&self.shared.cluster, &schema_topic(topic)).await?,
+            ),
+            None => Ancestors::default(),
+        };
+        Ok(Some(Source { pipeline, report, ancestors, asked_at, answered_at: Instant::now() }))
+    }
+
+    async fn request_baseline(
+        &self,
+        trail: &mut Trail,
+        source: &Source,
+        tables: Vec<String>,
+    ) -> Result<(), ConnectorError> {
+        let tables = trail.attempt(source, tables)?;
+        if tables.is_empty() {
+            return Ok(());
+        }
+        // Servers that see the same trail send the same id, so the source reads once.
+        let value = baseline::request(&trail.scan.fingerprint(), &tables);
+        let record = OutgoingRecord {
+            topic: source.report.signals_topic.as_str().into(),
+            partition: Some(0),
+            key: Some(source.report.signal_key.clone().into()),
+            value: Some(value.into()),
+            headers: Vec::new(),
+        };
+        self.shared.journal.write(vec![record]).await.map_err(|error| log_error(&error))
+    }
+
+    fn waiting_for(&self, source: &Source, work: &str) -> Answer {
+        let name = &source.pipeline.name;
+        let state = self.status(name).map_or("UNASSIGNED", |status| status.state().name());
+        Answer::Waiting(format!("Waiting for connector {name} ({state}) to {work}"))
+    }
+}
+
+#[async_trait]
+impl Baselines for Herder {
+    async fn start(
+        &self,
+        topic: &str,
+        wants: &(dyn for<'t> Fn(&'t str) -> bool + Sync),
+        may_read: bool,
+    ) -> Result<Answer, ConnectorError> {
+        let called_at = Instant::now();
+        let mut trail = self.trails.get(topic).lock_owned().await;
+        if trail.source.as_ref().is_none_or(|source| source.asked_at < called_at) {
+            if let Some(source) = &trail.source {
+                tokio::time::sleep_until(source.answered_at + REPORT_PAUSE).await;
+            }
+            trail.source = Box::pin(self.trail_source(topic)).await?.map(Arc::new);
+        }
+        let Some(source) = trail.source.clone() else {
+            return Ok(Answer::Unsupported(format!(
+                "topic {topic} is not the trail of a PostgreSQL, MySQL, SQL Server or Oracle connector"
+            )));
+        };
+        let Some(mut wanted) = source.report.tables.clone() else {
+            return Ok(self.waiting_for(&source, "list its tables"));
+        };
+        wanted.retain(|table, _| wants(table));
+        // The scan follows the report, so it has the marks of every job that the report omits.
+        let scanned = trail.scan.advance(&self.shared.cluster, topic, i64::MAX).await;
+        if !scanned.map_err(|error| log_error(&error))? {
+            return Ok(Answer::Waiting(format!("Searching topic {topic} for snapshots")));
+        }
+        let Missing { tables, to_request } =
+            match baseline::plan(&trail.scan.index, &wanted, &source.ancestors) {
+                Ok(start) => {
+                    trail.attempts.retain(|table, _| !wanted.contains_key(table));
+                    return Ok(Answer::Ready(start));
+                }
+                Err(missing) => missing,
+            };
+        if !to_request.is_empty() && !source.report.takes_requests {
+            return Ok(Answer::Unsupported(format!(
+                "the snapshot mode of connector {} reads its tables only once, and topic {topic} no longer holds that snapshot",
+                source.pipeline.name
+            )));
+        }
+        if !to_request.is_empty() && !source.report.has_pending_signals {
+            if !may_read {
+                return Ok(Answer::NeedsRead(to_request));
+            }
+            self.request_baseline(&mut trail, &source, to_request).await?;
+        }
+        let tables = match &tables[..] {
+            [table] => table.clone(),
+            several => format!("{} tables", several.len()),
+        };
+        Ok(self.waiting_for(&source, &format!("read the current rows of {tables}")))
+    }
+
+    async fn resume(&self, topic: &str, until: i64) -> Result<Filter, ConnectorError> {
+        loop {
+            let mut trail = self.trails.get(topic).lock_owned().await;
+            let scanned = trail.scan.advance(&self.shared.cluster, topic, until).await;
+            let is_at_end = scanned.map_err(|error| log_error(&error))?;
+            if trail.scan.index.next_offset() >= until {
+                return Ok(trail.scan.index.filter(until));
+            }
+            if is_at_end {
+                let what = format!(
+                    "topic {topic} ends before the consumer's snapshots end, at offset {until}"
+                );
+                let remedy = "start the consumer again without its stored position";
+                return Err(ConnectorError::stop(FAILED, ErrorKind::Position, what, remedy));
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl SinkBaselines for Herder {
+    async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError> {
+        let source = Box::pin(self.trail_source(topic)).await?;
+        Ok(source.is_some_and(|source| source.report.reads_data))
+    }
+}
+
+fn failed(Source { pipeline, report, .. }: &Source, table: &str) -> ConnectorError {
+    let connector = &pipeline.name;
+    let cause = match report.tables.as_ref().and_then(|tables| tables.get(table)) {
+        Some(ReadState::Failed(cause)) => cause,
+        _ => "retention deleted its first records, or the server's log names another cause",
+    };
+    let what = format!(
+        "connector {connector} could not provide the current rows of {table} in {ATTEMPTS} attempts: {cause}"
+    );
+    let remedy = format!(
+        "fix the cause, and start the consumer again after a minute; or first send the table to all consumers: highwater snapshot {} {} --wait",
+        shell_word(connector),
+        shell_word(table)
+    );
+    pipeline
+        .redactor
+        .error(ConnectorError::stop(FAILED, ErrorKind::Source, what, remedy))
+        .keeping("the source connector and its other consumers, which continue")
+}

@@ -1,0 +1,74 @@
+//! The snapshots from which sinks have started, stored in the worker's offsets topic.
+//!
+//! Like the history of moves, each is the offset of a fictitious connector. It is named after the
+//! sink's consumer group, because it belongs to that group's offsets.
+
+use highwater_connector::{SourceOffset, SourcePartition};
+use highwater_kafka::{KafkaError, OutgoingRecord};
+
+use super::{OffsetTopics, offset_store};
+
+/// The part of a trail that holds a sink's first snapshots.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct SinkStart {
+    pub(crate) topic_id: String,
+    pub(crate) from: i64,
+    pub(crate) until: i64,
+}
+
+impl SinkStart {
+    fn read(stored: &SourceOffset) -> Option<Self> {
+        let topic_id = stored.text("topic_id")?.to_owned();
+        Some(Self { topic_id, from: stored.number("from")?, until: stored.number("until")? })
+    }
+
+    fn write(&self) -> SourceOffset {
+        let mut stored = SourceOffset::default();
+        stored.set("v", 1);
+        stored.set("topic_id", self.topic_id.as_str());
+        stored.set("from", self.from);
+        stored.set("until", self.until);
+        stored
+    }
+}
+
+fn owner(group: &str) -> String {
+    format!("{group}\thighwater-start")
+}
+
+impl OffsetTopics {
+    /// Returns the start of a sink's consumer group in a trail.
+    pub(crate) async fn sink_start(
+        &self,
+        group: &str,
+        topic: &str,
+    ) -> Result<Option<SinkStart>, KafkaError> {
+        let stored = self.find(None, &owner(group), &SourcePartition::of("topic", topic)).await?;
+        Ok(stored.and_then(|stored| SinkStart::read(&stored.offset?)))
+    }
+
+    /// Returns the record that stores or removes a start.
+    pub(crate) fn sink_start_record(
+        &self,
+        group: &str,
+        topic: &str,
+        start: Option<&SinkStart>,
+    ) -> OutgoingRecord {
+        let key = offset_store::key(&owner(group), &SourcePartition::of("topic", topic));
+        let value = start.map(SinkStart::write);
+        offset_store::edited_record(self.written(None), &key, value.as_ref(), "")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_is_stable() {
+        let stored = serde_json::from_str(r#"{"v":1,"topic_id":"a","from":7,"until":19}"#).unwrap();
+        let start = SinkStart { topic_id: "a".to_owned(), from: 7, until: 19 };
+        assert_eq!(start.write(), stored);
+        assert_eq!(SinkStart::read(&stored), Some(start));
+    }
+}

@@ -1,0 +1,149 @@
+//! Finds the offset and the baseline filter with which a sink reads an assigned partition.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use highwater_cdc::baseline::{Answer, Filter, Start};
+use highwater_cdc::source::patch_command;
+use highwater_connector::{Begin, ConnectorError, ErrorKind, TopicPartition, schema_topic};
+use highwater_kafka::{KafkaError, OffsetSpec};
+use tokio::sync::watch;
+
+use crate::storage::{SinkStart, log_error};
+use crate::task::shared::{Shared, SinkBaselines};
+
+const WAIT_PAUSE: Duration = Duration::from_millis(250);
+
+/// The search for one partition.
+pub(super) struct StartSearch {
+    pub(super) shared: Arc<Shared>,
+    pub(super) group: String,
+    pub(super) partition: TopicPartition,
+    /// The offset that the consumer or the sink has chosen.
+    pub(super) position: i64,
+    /// Whether the sink chose `position`, so that the group's offset does not count.
+    pub(super) is_rewound: bool,
+    /// The start of a new sink. `None` if the sink has an offset of its own.
+    pub(super) begin: Option<Begin>,
+    /// The sentence for the task's status.
+    pub(super) activity: watch::Sender<String>,
+}
+
+/// The result of a [`StartSearch`].
+#[derive(Default)]
+pub(super) struct PartitionStart {
+    /// The offset at which a new sink starts, if it is not the consumer's own.
+    pub(super) offset: Option<i64>,
+    pub(super) filter: Filter,
+    /// The end of the sink's first snapshots, if it is past them. A rewind to an earlier offset
+    /// needs a new search.
+    pub(super) passed: i64,
+}
+
+impl StartSearch {
+    pub(super) async fn run(self) -> Result<PartitionStart, ConnectorError> {
+        let topic = &*self.partition.topic;
+        let trail_id = self.trail_id().await.map_err(|error| log_error(&error))?;
+        if trail_id.is_none() && !matches!(self.begin, Some(Begin::Now | Begin::Snapshot)) {
+            return Ok(PartitionStart::default());
+        }
+        let stored = self.shared.offsets.sink_start(&self.group, topic).await;
+        let stored = stored.map_err(|error| log_error(&error))?;
+        let committed = self.shared.cluster.admin.group_offsets(&self.group).await;
+        let is_new = !committed.map_err(|error| log_error(&error))?.contains_key(&self.partition);
+        let begin = self.begin.filter(|_| is_new || self.is_rewound);
+        if let Some(SinkStart { topic_id, from, until }) = stored {
+            if begin.is_none() && Some(topic_id) == trail_id && self.position >= from {
+                return self.resume(until).await;
+            }
+            // An operator has reset the sink, or moved it to the history before its snapshots.
+            self.store(None).await?;
+        }
+        let has_lost_records = self.offset(OffsetSpec::Earliest).await? > 0;
+        let start = match begin {
+            Some(Begin::Now) => {
+                let offset = Some(self.offset(OffsetSpec::Latest).await?);
+                return Ok(PartitionStart { offset, ..PartitionStart::default() });
+            }
+            Some(Begin::Snapshot) => self.snapshots().await?,
+            Some(Begin::Complete)
+                if has_lost_records && self.baselines()?.offers_rows(topic).await? =>
+            {
+                self.snapshots().await?
+            }
+            Some(Begin::Complete) if has_lost_records => {
+                tracing::warn!(
+                    topic,
+                    "the sink lacks the records that retention has deleted, because no source connector delivers this trail's existing rows"
+                );
+                return Ok(PartitionStart::default());
+            }
+            _ => return Ok(PartitionStart::default()),
+        };
+        let Start { offset, filter } = start;
+        // A new source may have created its schema topic during the wait.
+        let topic_id =
+            self.trail_id().await.map_err(|error| log_error(&error))?.unwrap_or_default();
+        self.store(Some(&SinkStart { topic_id, from: offset, until: filter.until() })).await?;
+        tracing::info!(topic, offset, "the sink starts from the newest snapshot of each table");
+        Ok(PartitionStart { offset: Some(offset), filter, passed: 0 })
+    }
+
+    async fn offset(&self, spec: OffsetSpec) -> Result<i64, ConnectorError> {
+        let TopicPartition { topic, partition } = &self.partition;
+        let listed = self.shared.cluster.reader.list_offset(topic, *partition, spec).await;
+        Ok(listed.map_err(|error| log_error(&error))?.map_or(0, |listed| listed.offset))
+    }
+
+    /// Returns the topic's id if the partition can be a trail.
+    async fn trail_id(&self) -> Result<Option<String>, KafkaError> {
+        let (admin, topic) = (&self.shared.cluster.admin, &self.partition.topic);
+        if self.partition.partition != 0
+            || admin.describe_topic(&schema_topic(topic)).await?.is_none()
+        {
+            return Ok(None);
+        }
+        Ok(admin.describe_topic(topic).await?.map(|topic| topic.id.to_string()))
+    }
+
+    async fn resume(&self, until: i64) -> Result<PartitionStart, ConnectorError> {
+        if self.position >= until {
+            return Ok(PartitionStart { passed: until, ..PartitionStart::default() });
+        }
+        let filter = self.baselines()?.resume(&self.partition.topic, until).await?;
+        Ok(PartitionStart { filter, ..PartitionStart::default() })
+    }
+
+    /// Waits until the trail holds a snapshot of every table.
+    async fn snapshots(&self) -> Result<Start, ConnectorError> {
+        loop {
+            match self.baselines()?.start(&self.partition.topic, &|_| true, true).await? {
+                Answer::Ready(start) => return Ok(start),
+                Answer::Waiting(activity) => drop(self.activity.send_replace(activity)),
+                Answer::NeedsRead(_) => {}
+                Answer::Unsupported(why) => {
+                    let what = format!("the sink cannot start from a snapshot: {why}");
+                    let remedy = format!(
+                        "to read only the retained records: {}",
+                        patch_command("begin=earliest")
+                    );
+                    let kind = ErrorKind::Configuration;
+                    return Err(ConnectorError::stop("BASELINE_FAILED", kind, what, remedy));
+                }
+            }
+            tokio::time::sleep(WAIT_PAUSE).await;
+        }
+    }
+
+    async fn store(&self, start: Option<&SinkStart>) -> Result<(), ConnectorError> {
+        let record =
+            self.shared.offsets.sink_start_record(&self.group, &self.partition.topic, start);
+        self.shared.journal.write(vec![record]).await.map_err(|error| log_error(&error))
+    }
+
+    fn baselines(&self) -> Result<Arc<dyn SinkBaselines>, ConnectorError> {
+        self.shared.baselines.get().and_then(Weak::upgrade).ok_or_else(|| {
+            ConnectorError::again("BASELINE_FAILED", ErrorKind::Log, "the worker is stopping")
+        })
+    }
+}

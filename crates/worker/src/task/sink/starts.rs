@@ -1,0 +1,162 @@
+//! Holds a sink back until the start of each partition is known, and then hides the baselines and
+//! the earlier history that it does not need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_cdc::baseline::is_baseline;
+use highwater_cdc::decode::ChangeEvent;
+use highwater_connector::{
+    Begin, ConnectorError, ErrorKind, Hw, LogRecord, SinkContext as _, TopicPartition,
+};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::Instrument as _;
+
+use super::poll_loop::RunningSink;
+use super::start_search::{PartitionStart, StartSearch};
+use crate::task::shared::Shared;
+
+/// A running [`StartSearch`], which ends when it is dropped.
+struct Pending {
+    search: JoinSet<Result<PartitionStart, ConnectorError>>,
+    activity: watch::Receiver<String>,
+}
+
+/// The starts of a task's partitions.
+#[derive(Default)]
+pub(super) struct Starts {
+    /// The worker's state. Without it, each partition starts at the consumer's offset.
+    shared: Option<Arc<Shared>>,
+    /// Whether `auto.offset.reset` asks for the whole history.
+    wants_history: bool,
+    /// The setting `begin`, which replaces the sink's own choice.
+    configured: Option<Begin>,
+    pending: BTreeMap<TopicPartition, Pending>,
+    known: BTreeMap<TopicPartition, PartitionStart>,
+    /// The newest hidden record of the current batch that ends a transaction.
+    hidden_ends: BTreeMap<TopicPartition, Hw>,
+}
+
+impl Starts {
+    pub(super) fn new(configured: Option<Begin>, wants_history: bool) -> Self {
+        Self { configured, wants_history, ..Self::default() }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Returns the sentence for the status while a start is not known.
+    pub(super) fn activity(&self) -> Option<String> {
+        self.pending.values().next().map(|pending| pending.activity.borrow().clone())
+    }
+
+    pub(super) fn close(&mut self, partitions: &[TopicPartition]) {
+        self.pending.retain(|partition, _| !partitions.contains(partition));
+        self.hidden_ends.clear();
+        self.known.retain(|partition, _| !partitions.contains(partition));
+    }
+}
+
+impl RunningSink {
+    /// Lets the task start from snapshots, through the worker's state.
+    pub(crate) fn within(mut self, shared: Arc<Shared>) -> Self {
+        self.starts.shared = Some(shared);
+        self
+    }
+
+    /// Finds the start of a partition again after the sink's rewind to `offset`, if it may differ.
+    pub(super) fn rewind_start(&mut self, partition: &TopicPartition, offset: i64) {
+        self.starts.hidden_ends.remove(partition);
+        if self.starts.known.get(partition).is_none_or(|start| offset < start.passed) {
+            self.search_start(partition, offset, true);
+        }
+    }
+
+    /// Begins the search for a partition's start. `is_rewound` is true if the sink chose `position`.
+    pub(super) fn search_start(
+        &mut self,
+        partition: &TopicPartition,
+        position: i64,
+        is_rewound: bool,
+    ) {
+        let Some(shared) = self.starts.shared.clone() else { return };
+        let begin = match (self.task.begin(partition), self.starts.configured) {
+            (Begin::Earliest, _) if is_rewound => None,
+            (_, Some(configured)) => Some(configured),
+            (Begin::Complete, None) if !self.starts.wants_history => Some(Begin::Earliest),
+            (own, None) => Some(own),
+        };
+        self.starts.known.remove(partition);
+        // A commit of the consumer's own offset would make the sink look started after a crash.
+        self.context.tracker().close(std::slice::from_ref(partition));
+        let (sender, activity) = watch::channel(format!("Finding where to start in {partition}"));
+        let (group, mut search) = (self.group.clone(), JoinSet::new());
+        let work = StartSearch {
+            shared,
+            group,
+            partition: partition.clone(),
+            position,
+            begin,
+            is_rewound,
+            activity: sender,
+        };
+        search.spawn(work.run().in_current_span());
+        self.starts.pending.insert(partition.clone(), Pending { search, activity });
+    }
+
+    /// Opens the partitions whose searches end within `wait`.
+    pub(super) async fn take_starts(&mut self, wait: Duration) -> Result<(), ConnectorError> {
+        while let Some(mut entry) = self.starts.pending.first_entry() {
+            let ended = timeout(wait, entry.get_mut().search.join_next()).await;
+            let Ok(ended) = ended else { return Ok(()) };
+            let start = ended.and_then(Result::ok).ok_or_else(|| {
+                let what = "the search for the sink's start ended early";
+                ConnectorError::again("BASELINE_FAILED", ErrorKind::Log, what)
+            })??;
+            let (partition, _) = entry.remove_entry();
+            if let Some(offset) = start.offset {
+                self.consumer.seek(&partition, offset);
+            }
+            if let Some(position) = self.consumer.position(&partition) {
+                self.context.tracker().open(&[(partition.clone(), position)].into());
+            }
+            // A crash must not choose a second start.
+            if start.offset.is_some() {
+                self.context.request_commit();
+            }
+            self.starts.known.insert(partition, start);
+        }
+        Ok(())
+    }
+
+    /// Returns true if the sink receives this record.
+    pub(super) fn admits(&mut self, record: &LogRecord) -> bool {
+        let LogRecord { from, offset, key, value, headers, .. } = record;
+        let is_baseline = is_baseline(headers);
+        let filter = self.starts.known.get(from).map(|start| &start.filter);
+        let Some(filter) = filter.filter(|filter| *offset < filter.until()) else {
+            return !is_baseline;
+        };
+        let event = ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers).ok();
+        let table = event.as_ref().and_then(ChangeEvent::qualified_table);
+        let is_admitted = filter.admits(*offset, table, is_baseline);
+        let last = event.map(|event| event.hw).filter(|hw| hw.count == hw.index.checked_add(1));
+        if let Some(last) = last.filter(|_| !is_admitted) {
+            self.starts.hidden_ends.insert(from.clone(), last);
+        }
+        is_admitted
+    }
+
+    /// Reports hidden transaction ends, for which the sink would otherwise wait.
+    pub(super) fn pass_transactions(&mut self) {
+        if self.batch.is_empty() {
+            for (partition, hw) in std::mem::take(&mut self.starts.hidden_ends) {
+                self.task.passed_transaction(&partition, &hw);
+            }
+        }
+    }
+}
