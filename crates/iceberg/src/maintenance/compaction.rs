@@ -7,6 +7,7 @@ const MIN_TIER_LENGTH: usize = 4;
 const TIER_GROWTH: u64 = 3;
 /// Smaller files count as this large, because opening them costs more than reading them.
 const SMALL_FILE_BYTES: u64 = 64 << 10;
+const BUSY_MAX_SMALL_FILES: usize = 32;
 /// The work of one pass, in files of the target size. Changes wait while it runs.
 const FILES_PER_PASS: u64 = 4;
 /// The share of deleted rows at which a file is rewritten.
@@ -69,6 +70,10 @@ pub(crate) fn plan_compaction(
     let (sparse, mut small): (Vec<_>, Vec<_>) =
         files.into_iter().partition(|file| file.deleted_percent() >= threshold);
     small.retain(|file| file.bytes < target_bytes / 2);
+    // Readers gain little from merging a few medium files, so that work waits for an idle table.
+    if activity == Activity::Busy && small.len() <= BUSY_MAX_SMALL_FILES {
+        small.retain(|file| file.bytes < target_bytes / 16);
+    }
     small.sort_by_key(|file| Reverse(file.bytes));
     let sizes: Vec<_> = small.iter().map(|file| file.bytes.max(SMALL_FILE_BYTES)).collect();
     let tier = &small[tier_start(&sizes).unwrap_or(small.len())..];
@@ -105,6 +110,17 @@ mod tests {
             assert!(sizes.len() <= 20);
         }
         assert!(copied <= 80_000, "{copied}");
+    }
+
+    #[test]
+    fn a_busy_table_merges_medium_files_only_when_there_are_many() {
+        let rewritten = |count, activity| {
+            let file = |id| Candidate { id, bytes: TARGET / 8, rows: 100, deleted_rows: 0 };
+            plan_compaction((0..count).map(file).collect(), TARGET, activity).len()
+        };
+        assert_eq!(rewritten(32, Activity::Busy), 0);
+        assert_eq!(rewritten(33, Activity::Busy), 32);
+        assert_eq!(rewritten(4, Activity::Idle), 4);
     }
 
     #[test]

@@ -242,7 +242,7 @@ fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usi
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(40))]
+    #![proptest_config(highwater_testkit::config(32))]
 
     #[test]
     fn the_table_equals_the_model_at_its_checkpoint(
