@@ -23,6 +23,8 @@ pub(crate) struct Service {
     pub(crate) changing: Mutex<i64>,
     /// Limits how many new connections may scan a topic for their starting point at the same time.
     pub(crate) scans: Semaphore,
+    /// The lock that is held while the streams' warnings are refreshed.
+    pub(crate) refreshing: Mutex<()>,
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,
 }

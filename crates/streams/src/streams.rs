@@ -79,7 +79,16 @@ impl Streams {
         let scans = Semaphore::new(SCANS);
         let claims = config.is_shared.then(|| format!("{}.consumers", config.state_topic));
         let leases = Leases::new(claims.as_deref());
-        let service = Arc::new(Service { config, log, registry, changing, scans, leases, schemas });
+        let service = Arc::new(Service {
+            config,
+            log,
+            registry,
+            changing,
+            scans,
+            refreshing: Mutex::default(),
+            leases,
+            schemas,
+        });
         tokio::spawn(retention::watch(Arc::downgrade(&service)));
         if service.config.is_shared {
             tokio::spawn(follow(Arc::downgrade(&service)));

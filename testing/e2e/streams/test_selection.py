@@ -33,6 +33,7 @@ class Selection(PostgresTest):
         sql = output.partition("run in the source database: ")[2].strip()
         self.assertIn("REPLICA IDENTITY FULL", sql)
         self.assertIn(sql, self.highwater("stream", "show", self.name))
+        self.assertIn(sql, self.highwater("status"))
         self.assertIn("rule_undecidable", self.highwater("doctor", check=False))
         self.sql(sql)
         self.wait("the warning ends", lambda: "warning" not in self.highwater("stream", "show", self.name))

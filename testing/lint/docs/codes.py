@@ -27,8 +27,8 @@ SNAKE = re.compile(r'"([a-z]+(?:_[a-z]+)+)"')
 TESTS = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}", re.M | re.S)
 COMMENT = re.compile(r"^\s*//.*$", re.M)
 
-# Only streams have lower-case codes: they are compatible with a surface that had them.
-LOWER_CASE_CRATE = "streams"
+# Only streams and their rules have lower-case codes: they are compatible with a surface that had them.
+LOWER_CASE_PATHS = ("streams" + os.sep, os.path.join("cdc", "src", "rules", "warning.rs"))
 
 # Its codes are numbered, as Oracle's own words look like codes (BINARY_FLOAT, TO_DATE).
 NUMBERED_CRATE = "oracle"
@@ -72,7 +72,7 @@ NOT_CODES = {
     "duplicates_suppressed", "high_watermark", "key_change", "last_sent_offset", "last_stable",
     "log_start", "next_offset", "op_ts", "op_type", "qual_table", "record_id", "records_sent",
     "snapshot_begin", "snapshot_end", "source_type", "topic_id", "until_offset",
-    "current_ts", "current_ts_us", "held_back", "op_ts_us", "primary_keys",
+    "current_ts", "current_ts_us", "held_back", "op_ts_us", "primary_keys", "omits_nulls",
     "held_by", "producer_id", "transactional_id", "slowest_clients", "schema_change", "table_id",
 }  # fmt: skip
 NOT_CODE_PREFIXES = ("HIGHWATER_", "highwater_", "HW_")
@@ -101,7 +101,7 @@ def codes_in(path, text):
     found = set(SCREAMING.findall(text)) | set(OF_COMMANDS.findall(text))
     if path.endswith(("error.rs", "code.rs", "codes.rs", "failure.rs")):
         found |= set(CONSTANT.findall(text)) | set(OF_AN_IO_ERROR.findall(text))
-    if path.startswith(LOWER_CASE_CRATE + os.sep):
+    if path.startswith(LOWER_CASE_PATHS):
         found |= set(SNAKE.findall(text))
     found |= {family for family, mark in FAMILIES.items() if mark in text}
     return {code for code in found if code not in NOT_CODES and not code.startswith(NOT_CODE_PREFIXES)}

@@ -148,17 +148,17 @@ impl Condition {
         results.min().unwrap_or(Match::Yes)
     }
 
-    /// Returns an operand that cannot be compared with values of this type.
-    pub(super) fn incomparable(&self, kind: ValueType) -> Option<&Value> {
+    /// Returns true if every operand can be compared with values of this type.
+    pub(super) fn can_compare(&self, kind: ValueType) -> bool {
         let sample = Value::from(match kind {
             ValueType::Boolean => "true",
             ValueType::Timestamp => "1970-01-01",
             ValueType::Time => "00:00:00",
             _ => "0",
         });
-        self.0.iter().find_map(|(operator, operand)| {
+        self.0.iter().all(|(operator, operand)| {
             let mut members = members(operand).iter();
-            members.find(|member| operator.test(kind, &sample, member) == Match::Perhaps)
+            members.all(|member| operator.test(kind, &sample, member) != Match::Perhaps)
         })
     }
 }

@@ -101,11 +101,10 @@ fn column_warnings(
         }
         let is_number = column.json_type == "number";
         let kind = if is_number { ValueType::Number } else { ValueType::of(&column.source_type) };
-        if let Some(operand) =
-            filter.conditions.get(name).and_then(|tests| tests.incomparable(kind))
-        {
+        // The warning omits the operand, because viewers may not read a rule's values.
+        if filter.conditions.get(name).is_some_and(|tests| !tests.can_compare(kind)) {
             let what = format!(
-                "rule {number} cannot compare {operand} with {subject}, whose type is {}, so the \
+                "rule {number} cannot compare its operand with {subject}, whose type is {}, so the \
                  test passes every row",
                 column.source_type
             );

@@ -20,7 +20,22 @@ pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
     Json(json!({"streams": all(&service)}))
 }
 
-pub(crate) fn all(service: &Service) -> Vec<Value> {
+/// Checks the streams whose warnings are old, in the background and one at a time, so that an
+/// overview neither waits for a source nor opens many connections to it.
+fn refresh_warnings(service: Arc<Service>) {
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+    runtime.spawn(async move {
+        let Ok(_only_refresh) = service.refreshing.try_lock() else { return };
+        for stream in service.registry.all() {
+            if stream.checker.is_stale() {
+                service.warnings(&stream).await;
+            }
+        }
+    });
+}
+
+pub(crate) fn all(service: &Arc<Service>) -> Vec<Value> {
+    refresh_warnings(service.clone());
     let mut streams: Vec<Value> =
         service.registry.all().iter().map(|stream| brief(stream)).collect();
     streams.extend(service.registry.unreadable().iter().map(|unreadable| {
@@ -72,6 +87,7 @@ fn brief(stream: &Stream) -> Value {
         "qualityOfService": stream.resource.quality_of_service,
         "connections": sessions.len(),
         "activity": activity(&sessions),
+        "warnings": stream.checker.latest(),
         "slowest_clients": slowest.collect::<Value>(),
     })
 }

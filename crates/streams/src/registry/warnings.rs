@@ -15,6 +15,15 @@ use crate::source::schema_cache::SchemaCache;
 const CACHE_TIME: Duration = Duration::from_secs(2);
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The age at which the warnings in the status overview are checked again.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct LatestCheck {
+    started: Option<Instant>,
+    warnings: Vec<String>,
+}
+
 struct SourceAnswer {
     received: Instant,
     /// `None` if the source did not answer.
@@ -23,10 +32,35 @@ struct SourceAnswer {
 
 /// The checker of one stream's rules and masks.
 #[derive(Default)]
-pub(crate) struct Checker(Mutex<Option<SourceAnswer>>);
+pub(crate) struct Checker {
+    source: Mutex<Option<SourceAnswer>>,
+    latest: parking_lot::Mutex<LatestCheck>,
+}
 
 impl Checker {
+    /// Returns the texts of the latest check's warnings.
+    pub(crate) fn latest(&self) -> Vec<String> {
+        self.latest.lock().warnings.clone()
+    }
+
+    pub(crate) fn is_stale(&self) -> bool {
+        self.latest.lock().started.is_none_or(|started| started.elapsed() >= REFRESH_INTERVAL)
+    }
+
     pub(crate) async fn warnings(
+        &self,
+        resource: &Resource,
+        schemas: &SchemaCache,
+        old_values_of: &OldValuesOf,
+    ) -> Vec<Warning> {
+        let started = Some(Instant::now());
+        let found = self.check(resource, schemas, old_values_of).await;
+        let warnings = found.iter().map(|warning| warning.what.clone()).collect();
+        *self.latest.lock() = LatestCheck { started, warnings };
+        found
+    }
+
+    async fn check(
         &self,
         resource: &Resource,
         schemas: &SchemaCache,
@@ -60,7 +94,7 @@ impl Checker {
     }
 
     async fn old_values(&self, topic: String, ask: &OldValuesOf) -> Option<Vec<OldValues>> {
-        let mut last = self.0.lock().await;
+        let mut last = self.source.lock().await;
         if last.as_ref().is_none_or(|answer| answer.received.elapsed() >= CACHE_TIME) {
             let report = timeout(SOURCE_TIMEOUT, ask(topic)).await.ok().flatten();
             *last = Some(SourceAnswer { received: Instant::now(), tables: report });
