@@ -91,6 +91,7 @@ pub use record::{
     NEW_KEY_HEADER, OLD_KEY_HEADER, OtherKey, RecordKind, RecordValues, SourceItem, SourceRecord,
     ValueRecord,
 };
+pub use sink::operations::{Attempt, Replay, Resender, RuleSettings, WorkerOptions};
 pub use sink::{
     Begin, LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
     SinkRecord, SinkTask,

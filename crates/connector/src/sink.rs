@@ -4,6 +4,8 @@
 //! survive a crash of the task and of the target system. The worker commits offsets only for
 //! durable records, so a crash can repeat records but cannot lose them.
 
+pub(crate) mod operations;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,7 +14,10 @@ use bytes::Bytes;
 use highwater_data::{Header, SchemaAndValue};
 use highwater_protocol::TopicPartition;
 
-use crate::{Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, TableDescription};
+use crate::{
+    Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
+};
+use operations::{Attempt, Replay, RuleSettings, WorkerOptions};
 
 /// The next offset to read in each partition. An offset covers all records before it.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
@@ -141,6 +146,30 @@ pub trait SinkConnector: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the sink's settings that cannot work with the worker's. The default finds none.
+    fn conflicts(&self, _config: &Config, _worker: WorkerOptions) -> Vec<Problem> {
+        Vec::new()
+    }
+
+    /// Returns the sink's rules and masks, which the worker checks against the source's tables (rule
+    /// U5). The default has none.
+    fn rules(&self, _config: &Config) -> Option<RuleSettings> {
+        None
+    }
+
+    /// Returns the way in which dead letters are replayed. By default they cannot be.
+    fn replay(&self, _config: &Config) -> Replay {
+        Replay::Unsupported("its target is neither a webhook nor a database")
+    }
+
+    /// Sends a test request to the target. The default has no such request, and returns `None`.
+    ///
+    /// # Errors
+    /// If the configuration is invalid. A failed request is not an error.
+    async fn send_test(&self, _config: &Config) -> Result<Option<Attempt>, ConnectorError> {
+        Ok(None)
+    }
+
     /// Returns the resources that the connector needs exclusively, such as an output file. The
     /// worker rejects a second connector with the same claim. The default claims nothing.
     fn claims(&self, _config: &Config) -> Vec<Claim> {
@@ -210,6 +239,14 @@ pub trait SinkContext: Send + Sync {
 
     /// Returns whether records passed to [`Self::report`] are written to a dead-letter topic.
     fn keeps_dead_letters(&self) -> bool;
+
+    /// Adds a request to the task's latest attempts.
+    fn note_attempt(&self, _attempt: Attempt) {}
+
+    /// Returns a reader of other topics, such as schema topics.
+    fn side_topics(&self) -> Option<&dyn SideTopics> {
+        None
+    }
 
     /// Publishes records that report the results of the sink's writes, and waits until the log has
     /// acknowledged them. Missing topics are created.

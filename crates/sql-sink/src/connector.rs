@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ConnectorError, ErrorKind, Problem, SinkConnector, SinkTask, TopicPartition,
+    Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
+    TopicPartition,
 };
 
-use crate::settings::Settings;
+use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 use crate::target::Target;
 use crate::write::SqlSinkTask;
 use crate::{confluent, keys};
@@ -94,6 +95,20 @@ impl SinkConnector for SqlSinkConnector {
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
         self.checked(config).err().into_iter().collect()
+    }
+
+    fn replay(&self, config: &Config) -> Replay {
+        let replaces_rows = |settings: &Settings| {
+            settings.write_mode != WriteMode::History
+                && settings.insert_mode != InsertMode::Insert
+                && !matches!(settings.key_mode, KeyMode::Kafka | KeyMode::None)
+        };
+        match self.checked(config).ok().filter(replaces_rows) {
+            Some(settings) => Replay::Reread { removes_rows: settings.deletes && settings.sweeps },
+            None => {
+                Replay::Unsupported("it appends rows, so reading them again would add duplicates")
+            }
+        }
     }
 
     async fn alter_offsets(

@@ -16,6 +16,7 @@
 //! | `rest` | the REST API |
 //! | `herder` | changes to connectors, group membership, a runner for each connector |
 //! | `task`, `connectors_dir` | source and sink tasks; connector files |
+//! | `dead_letters` | the reading of sinks' dead-letter topics |
 //! | `storage` | Kafka clients and the state topics |
 //! | `plan`, `distributed` | validated task plans; the assignment of work |
 //! | `config`, `status` | settings and keys; statuses |
@@ -42,6 +43,7 @@
 
 mod config;
 mod connectors_dir;
+mod dead_letters;
 mod distributed;
 mod doctor;
 #[cfg(any(test, feature = "fuzz"))]

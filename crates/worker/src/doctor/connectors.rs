@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
 use tokio::task::JoinSet;
 
-use super::stale;
+use super::{sinks, stale};
 use crate::config::{WithoutEffect, client_overrides, masking};
 use crate::herder::{Herder, Refusal};
 use crate::rest::forward;
@@ -109,6 +109,7 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
     findings.extend(of_still(&herder, &name, impact(&herder, &name)));
     findings.extend(of_moves(&herder, &name));
     findings.extend(stale::examine(&herder, &name).await);
+    findings.extend(sinks::examine(&herder, &name).await);
     let failed = findings.iter().any(|finding| finding.severity == Severity::Error);
     findings.extend(of_secrets(&herder, &name));
     findings.extend(of_transforms(&herder, &name));

@@ -4,4 +4,5 @@
 
 pub(crate) mod connectors;
 pub(crate) mod kafka;
+mod sinks;
 mod stale;

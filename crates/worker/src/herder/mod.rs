@@ -10,6 +10,7 @@ mod barrier;
 mod baselines;
 mod connector_changes;
 mod connector_runner;
+mod dead_letters;
 mod error;
 mod group;
 pub(crate) mod health;
@@ -18,6 +19,7 @@ mod offset_changes;
 mod reconciler;
 mod restore;
 mod runners;
+mod sink_check;
 mod sink_offsets;
 mod source_check;
 mod state_listener;
@@ -26,6 +28,7 @@ mod validation;
 
 pub(crate) use barrier::{BarrierState, TrailEnd};
 pub(crate) use connector_changes::Put;
+pub(crate) use dead_letters::{LetterOutcome, Resolution};
 pub(crate) use error::{Refusal, ResourceKind};
 pub(crate) use health::Health;
 pub(crate) use moves::{Approval, MoveRequest};
@@ -75,6 +78,7 @@ pub(crate) struct Herder {
     pub(crate) runners: Runners,
     /// The folder of connector files.
     pub(crate) folder: Folder,
+    dead_letters: dead_letters::DeadLetterState,
     /// Serializes changes, as Kafka Connect's herder does.
     turn: tokio::sync::Mutex<()>,
     config_tail: tokio::sync::Mutex<Replay>,

@@ -79,6 +79,7 @@ pub(crate) async fn restore(
         folder: Folder::new(config.connectors_dir.clone()),
         config_tail: config_tail.into(),
         status_tail: status_tail.into(),
+        dead_letters: Default::default(),
         wanted: Default::default(),
         round: Default::default(),
         joined: Default::default(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Config, Problem, SinkConnector, TopicPartition};
+use highwater_connector::{Config, Problem, SinkConnector, TopicPartition, WorkerOptions};
 use highwater_kafka::{Admin, KafkaError, Subscription};
 
 use super::conversion_chain::ConversionChain;
@@ -58,7 +58,12 @@ impl SinkPipeline {
                 return Err(redactor.problems(problems, given));
             }
         };
-        let problems = connector.problems(&config);
+        let options = WorkerOptions {
+            has_transforms: conversion.has_transforms(),
+            keeps_dead_letters: settings.tolerance.skips && sink.dead_letters.is_some(),
+        };
+        let problems =
+            [connector.problems(&config), connector.conflicts(&config, options)].concat();
         if !problems.is_empty() {
             return Err(redactor.problems(problems, given));
         }

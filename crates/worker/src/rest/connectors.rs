@@ -281,9 +281,13 @@ pub(crate) fn status_json(herder: &Herder, name: &str) -> Result<Value, Refusal>
 fn status_of(herder: &Herder, name: &str, status: &ConnectorStatus) -> Value {
     let worker_id = &herder.config.worker_id;
     let version = version(herder, name);
+    let mut connector = status.connector_json(worker_id, version);
+    if let Some(count) = herder.pending_dead_letters(name) {
+        connector["highwater"]["dead_letters"] = count.to_string().into();
+    }
     json!({
         "name": name,
-        "connector": status.connector_json(worker_id, version),
+        "connector": connector,
         "tasks": status.tasks_json(worker_id, version),
         "type": kind(herder, name),
     })

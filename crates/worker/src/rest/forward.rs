@@ -85,7 +85,10 @@ pub(crate) async fn forwarded(
 }
 
 async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
-    if parts.method.is_safe() || parts.uri.path().ends_with("/topics/reset") {
+    // Only the worker that runs a task has its attempts.
+    let is_attempts =
+        parts.uri.path().starts_with("/highwater/") && parts.uri.path().ends_with("/attempts");
+    if parts.method.is_safe() && !is_attempts || parts.uri.path().ends_with("/topics/reset") {
         return ForwardTarget::Here;
     }
     let params = RawPathParams::from_request_parts(parts, &()).await.ok();

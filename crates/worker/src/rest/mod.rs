@@ -4,9 +4,11 @@
 //! documentation.
 
 mod actions;
+mod attempts;
 mod barrier;
 mod config_keys;
 mod connectors;
+mod dead_letters;
 mod definitions;
 mod error;
 pub(crate) mod forward;
@@ -94,6 +96,11 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
             snapshots::PATH,
             get(snapshots::progress).post(snapshots::request).delete(snapshots::cancel),
         ),
+        (dead_letters::LIST, get(dead_letters::list)),
+        (dead_letters::REPLAY, post(dead_letters::replay)),
+        (dead_letters::DISMISS, post(dead_letters::dismiss)),
+        (attempts::LIST, get(attempts::list)),
+        (attempts::TEST, post(attempts::test)),
         (barrier::PATH, post(barrier::wait)),
         ("/connectors/{connector}/topics", get(topics::list)),
         ("/connectors/{connector}/topics/reset", put(topics::reset)),

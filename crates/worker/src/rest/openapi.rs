@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use serde_json::{Map, Value, json};
 
-use super::{barrier, moves, schemas, snapshots};
+use super::{attempts, barrier, dead_letters, moves, schemas, snapshots};
 
 /// One HTTP method on one path.
 pub(crate) struct Operation {
@@ -289,6 +289,19 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .refused(&[404, 409])
     .taking("BarrierRequest"),
+    operation("get", dead_letters::LIST, "List a sink's dead letters", &[(200, "DeadLetters")])
+        .refused(&[404])
+        .asked(&["after", "limit", "all"]),
+    operation("post", dead_letters::REPLAY, "Replay dead letters", &[(200, "DeadLetterResults")])
+        .refused(&[404, 409])
+        .taking("DeadLetterIds"),
+    operation("post", dead_letters::DISMISS, "Dismiss dead letters", &[(200, "DeadLetterResults")])
+        .refused(&[404, 409])
+        .taking("DeadLetterIds"),
+    operation("get", attempts::LIST, "List a webhook's latest requests", &[(200, "Attempts")])
+        .refused(&[404, 409]),
+    operation("post", attempts::TEST, "Send a test request to a webhook", &[(200, "Attempt")])
+        .refused(&[404, 409]),
     operation(
         "get",
         "/connectors/{connector}/topics",

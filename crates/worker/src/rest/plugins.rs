@@ -125,10 +125,12 @@ pub(crate) async fn validate(
     }
     let keys = config_keys::of_config(plugin, &given, &herder.config.converters);
     let mut verdict = verdict(&class, &keys, &given, problems);
-    if let Some(warnings) =
-        planned.as_ref().ok().map(|plan| plan.warnings()).filter(|it| !it.is_empty())
-    {
-        verdict["highwater"]["warnings"] = json!(warnings);
+    if let Ok(plan) = &planned {
+        let mut warnings = plan.warnings();
+        warnings.extend(herder.sink_warnings(plan).await.into_iter().map(|warning| warning.what));
+        if !warnings.is_empty() {
+            verdict["highwater"]["warnings"] = json!(warnings);
+        }
     }
     if let Some(plan) = planned.ok().filter(|plan| query.connect && plan.sink().is_none()) {
         let findings = Box::pin(herder.check_source(&plan, false)).await?;

@@ -15,6 +15,8 @@ pub(crate) fn all() -> Value {
         moves(),
         snapshots(),
         barriers(),
+        dead_letters(),
+        attempts(),
         plugins(),
         loggers(),
     ] {
@@ -35,6 +37,37 @@ fn snapshots() -> Value {
         "SnapshotRequest": object(json!({ "tables": list(text()), "where": text() }), &["where"]),
         "SnapshotAccepted": object(json!({ "request": text(), "tables": list(text()) }), &["tables"]),
         "SnapshotProgress": object(json!({ "pending_requests": list(text()), "tables": tables }), &[]),
+    })
+}
+
+fn dead_letters() -> Value {
+    let letter = json!({
+        "id": text(), "at": text_or_null(), "state": one_of(&["pending", "resolved"]),
+        "code": text_or_null(), "what": text_or_null(), "table": text_or_null(), "key": text_or_null(),
+        "topic": text_or_null(), "partition": { "type": ["integer", "null"] }, "offset": text_or_null(),
+    });
+    let page = json!({
+        "topic": text(), "pending": text(), "replay": one_of(&["resend", "reread", "unsupported"]),
+        "next": text_or_null(), "dead_letters": list(object(letter, &[])),
+    });
+    let state = one_of(&["delivered", "excluded", "requested", "dismissed", "failed"]);
+    let result = object(json!({ "id": text(), "state": state, "detail": text() }), &["detail"]);
+    json!({
+        "DeadLetters": object(page, &[]),
+        "DeadLetterIds": object(json!({ "ids": list(text()) }), &[]),
+        "DeadLetterResults": object(json!({ "note": text_or_null(), "results": list(result) }), &[]),
+    })
+}
+
+fn attempts() -> Value {
+    let attempt = json!({
+        "at": text(), "id": text(), "method": text(), "records": { "type": "integer" },
+        "status": { "type": ["integer", "null"] }, "error": text_or_null(),
+        "duration_ms": { "type": "integer" }, "response": text(),
+    });
+    json!({
+        "Attempt": object(attempt, &[]),
+        "Attempts": object(json!({ "attempts": list(reference("Attempt")) }), &[]),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{ConnectorError, Finding, Problem};
+use highwater_connector::{Attempt, ConnectorError, Finding, Problem};
 
 use super::references::has_reference;
 use crate::plugins::Properties;
@@ -71,6 +71,11 @@ impl Redactor {
         let ConnectorError { what, kept, remedy, .. } = &error;
         let [what, kept, remedy] = [what, kept, remedy].map(|text| self.text(text));
         ConnectorError { what, kept, remedy, sql: self.sql(error.sql), ..error }
+    }
+
+    pub(crate) fn attempt(&self, attempt: Attempt) -> Attempt {
+        let error = attempt.error.as_deref().map(|error| self.text(error));
+        Attempt { error, response: self.text(&attempt.response), ..attempt }
     }
 
     /// Returns a finding without the secrets.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Begin, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt, SinkContext, SinkFailure,
-    SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem, SourceTask, StaleTable, Start,
-    TableDescription, TaskStore, TopicPartition,
+    Attempt, Begin, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt, SideTopics,
+    SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem,
+    SourceTask, StaleTable, Start, TableDescription, TaskStore, TopicPartition,
 };
 
 use super::redact::Redactor;
@@ -187,6 +187,14 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
 
     fn keeps_dead_letters(&self) -> bool {
         self.inner.keeps_dead_letters()
+    }
+
+    fn note_attempt(&self, attempt: Attempt) {
+        self.inner.note_attempt(self.redactor.attempt(attempt));
+    }
+
+    fn side_topics(&self) -> Option<&dyn SideTopics> {
+        self.inner.side_topics()
     }
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {

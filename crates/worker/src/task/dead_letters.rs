@@ -1,23 +1,27 @@
 //! The dead-letter topic, which receives records that a sink cannot handle and rows that a source
 //! cannot deliver.
 //!
-//! Headers give the cause of each failure, in the format of Kafka Connect's dead letter queue
-//! (KIP-298).
+//! A sink's letter always has its cause in a header. The headers of Kafka Connect's dead letter
+//! queue (KIP-298) are optional.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 use bytes::Bytes;
 use highwater_connector::text::show_row_data;
 use highwater_connector::{ConnectorError, LogRecord, TopicPartition};
-use highwater_kafka::{NewTopic, OutgoingRecord, Writer};
+use highwater_kafka::{ErrorCode, NewTopic, OutgoingRecord, Writer};
 
 use crate::config::{DEAD_LETTER_REPLICAS, DeadLetterSettings, ProducerSettings, Stage};
-use crate::storage::{Cluster, log_error, topics};
+use crate::dead_letters::{CAUSE_HEADER, CONTEXT_PREFIX, Origin, Queue, StoredCause};
+use crate::storage::{Cluster, OffsetTopics, log_error, topics};
 
 /// Number of bytes reserved for the error headers that are added when a record is written to the
 /// dead-letter topic.
 pub(crate) const LETTER_HEADERS: usize = 64 << 10;
+
+/// The number of newest letters that a retry or a restart does not write again.
+const REMEMBERED: u16 = 10_000;
 
 /// The cause of a dead letter, and the task that produced it.
 pub(crate) struct Cause<'a> {
@@ -36,6 +40,10 @@ pub(crate) struct DeadLetters {
     /// Unacknowledged letters in send order: the sequence number, and the original partition and
     /// offset.
     under_way: VecDeque<(u64, TopicPartition, i64)>,
+    /// The origins of the newest letters.
+    written: HashSet<Origin>,
+    /// The same origins, oldest first.
+    written_order: VecDeque<Origin>,
 }
 
 impl DeadLetters {
@@ -51,7 +59,46 @@ impl DeadLetters {
         let topic = NewTopic { replication, ..NewTopic::of_one(&settings.topic) };
         topics::make_as_said(&cluster.admin, &topic, DEAD_LETTER_REPLICAS).await?;
         let writer = cluster.writer(sending, None).map_err(|error| log_error(&error))?;
-        Ok(Self { settings, writer, under_way: VecDeque::new() })
+        let (under_way, written, written_order) = Default::default();
+        Ok(Self { settings, writer, under_way, written, written_order })
+    }
+
+    /// Reads the newest pending letters that earlier runs of a sink wrote.
+    pub(crate) async fn recall(
+        &mut self,
+        cluster: &Cluster,
+        offsets: &OffsetTopics,
+        connector: &str,
+    ) -> Result<(), ConnectorError> {
+        let topic = &self.settings.topic;
+        let read = async {
+            Queue::open(cluster, offsets, connector, topic).await?.newest_origins(REMEMBERED).await
+        };
+        let origins = match read.await {
+            // A user who may only write the topic can still run the sink.
+            Err(error) if error.is(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
+                tracing::warn!(topic, %error, "dead letters cannot be read, so they are not counted and may be repeated");
+                return Ok(());
+            }
+            read => read.map_err(|error| log_error(&error))?,
+        };
+        origins.into_iter().for_each(|origin| self.remember(origin));
+        Ok(())
+    }
+
+    /// Returns true if one of the newest letters is for this record.
+    pub(crate) fn has(&self, record: &LogRecord) -> bool {
+        self.written.contains(&Origin::of(record))
+    }
+
+    fn remember(&mut self, origin: Origin) {
+        self.written.insert(origin.clone());
+        self.written_order.push_back(origin);
+        if self.written_order.len() > REMEMBERED.into()
+            && let Some(oldest) = self.written_order.pop_front()
+        {
+            self.written.remove(&oldest);
+        }
     }
 
     /// Sends a dead letter. Waits only while too many are in flight.
@@ -63,6 +110,7 @@ impl DeadLetters {
         let letter = letter(&self.settings, record, cause);
         let sequence = self.writer.send(letter).await.map_err(|error| log_error(&error))?;
         self.under_way.push_back((sequence, record.from.clone(), record.offset));
+        self.remember(Origin::of(record));
         Ok(())
     }
 
@@ -102,9 +150,6 @@ impl DeadLetters {
     }
 }
 
-/// Prefix of the context header names.
-const PREFIX: &str = "__connect.errors.";
-
 fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) -> OutgoingRecord {
     let own = record.headers.iter().map(|(name, value)| (name.clone().into(), value.clone()));
     let mut headers: Vec<(Cow<'static, str>, Bytes)> = own.collect();
@@ -116,6 +161,9 @@ fn letter(settings: &DeadLetterSettings, record: &LogRecord, cause: &Cause<'_>) 
         ];
         headers.extend(context(origin, cause));
     }
+    let what = show_row_data(&cause.error.what);
+    let stored = StoredCause::new(cause.connector, cause.error.code, &what, Origin::of(record));
+    headers.push((CAUSE_HEADER.into(), stored.encode()));
     OutgoingRecord {
         topic: settings.topic.as_str().into(),
         partition: None,
@@ -144,7 +192,7 @@ fn context(
     origin
         .into_iter()
         .chain(entries)
-        .map(|(name, value)| (format!("{PREFIX}{name}").into(), value.into()))
+        .map(|(name, value)| (format!("{CONTEXT_PREFIX}{name}").into(), value.into()))
 }
 
 #[cfg(test)]
@@ -177,7 +225,8 @@ mod tests {
             DeadLetterSettings { topic: "dead".to_owned(), replication: -1, headers: false };
         let plain = letter(&settings, &record, &cause);
         assert_eq!((&*plain.topic, plain.key, plain.value), ("dead", Some("k".into()), None));
-        assert_eq!(plain.headers, [("trace".into(), Bytes::from("t"))]);
+        let stored = StoredCause::new("c", "X_1", "it is odd", Origin::of(&record)).encode();
+        assert_eq!(plain.headers, [("trace".into(), "t".into()), (CAUSE_HEADER.into(), stored)]);
         settings.headers = true;
         let told: BTreeMap<_, _> = letter(&settings, &record, &cause).headers.into_iter().collect();
         for (name, value) in [
@@ -194,6 +243,6 @@ mod tests {
         ] {
             assert_eq!(told[name], value, "{name}");
         }
-        assert_eq!(told.len(), 11);
+        assert_eq!(told.len(), 12);
     }
 }

@@ -467,6 +467,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             let used = active_topics.of_task(&pipeline.name, pipeline.task);
             shared.remove_dead_members(&pipeline.sink.consumer.group).await;
             let task = sink_opening::open(&pipeline, cluster, stopped, is_paused, shown).await?;
+            Box::pin(task.context.recall_dead_letters(offsets)).await?;
             let _ = opened.send((task.activity(), Vec::new()));
             task.telling(used).within(Arc::clone(&shared)).run().await
         }

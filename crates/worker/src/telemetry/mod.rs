@@ -2,6 +2,7 @@
 //!
 //! This module must not import from other modules of the crate.
 
+pub(crate) mod attempts;
 pub(crate) mod counters;
 pub(crate) mod loggers;
 mod registry;

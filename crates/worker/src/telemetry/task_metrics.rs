@@ -8,6 +8,8 @@ use highwater_connector::TopicPartition;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
+use super::attempts::Attempts;
+
 /// Upper bounds of the commit duration buckets, in milliseconds.
 pub(crate) const COMMIT_BOUNDS: [u64; 8] = [1, 5, 25, 100, 500, 1_000, 5_000, 30_000];
 
@@ -133,6 +135,7 @@ impl TargetWait {
 pub(crate) struct TaskMetrics {
     /// True for a sink task, false for a source task.
     pub(crate) is_sink: AtomicBool,
+    pub(crate) attempts: Mutex<Attempts>,
     /// The number of records that the log has acknowledged (for a source) or that the target system
     /// has confirmed (for a sink).
     pub(crate) records: Count,

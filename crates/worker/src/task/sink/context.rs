@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, LogRecord, Receipt, SinkContext, SinkOffsets, SinkRecord, TableDescription,
-    TopicPartition,
+    Attempt, ConnectorError, LogRecord, Receipt, SideTopics, SinkContext, SinkOffsets, SinkRecord,
+    TableDescription, TopicPartition,
 };
 use parking_lot::{Mutex, MutexGuard};
 
 use super::offset_tracker::SinkOffsetTracker;
 use super::reporter::Reporter;
 use crate::config::{ErrorTolerance, Stage, ToleranceDecision, or_tolerated};
-use crate::storage::{Cluster, log_error};
+use crate::storage::{Cluster, OffsetTopics, log_error};
 use crate::task::dead_letters::{Cause, DeadLetters};
 use crate::task::schema_topic::table_descriptions;
 use crate::telemetry::TaskMetrics;
@@ -50,6 +50,15 @@ impl WorkerSinkContext {
         self.commit_asked.swap(false, Ordering::AcqRel)
     }
 
+    /// Reads which records already have a pending dead letter, so that this run does not repeat them.
+    pub(crate) async fn recall_dead_letters(
+        &self,
+        offsets: &OffsetTopics,
+    ) -> Result<(), ConnectorError> {
+        let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
+        dead_letters.lock().await.recall(&self.cluster, offsets, &self.connector).await
+    }
+
     /// Skips a record. Logs it and sends it to the dead-letter topic, if so configured.
     ///
     /// # Errors
@@ -63,14 +72,22 @@ impl WorkerSinkContext {
     ) -> Result<(), ConnectorError> {
         self.log(record, stage, error);
         self.meter.record_failures.one();
-        self.meter.skipped.one();
         self.meter.skipped_by_sink.add(usize::from(stage == Stage::TaskPut));
         self.meter.last_skipped.set(Some(jiff::Timestamp::now().as_millisecond()));
-        let Some(dead_letters) = &self.dead_letters else { return Ok(()) };
+        let Some(dead_letters) = &self.dead_letters else {
+            self.meter.skipped.one();
+            return Ok(());
+        };
+        let mut dead_letters = dead_letters.lock().await;
+        if dead_letters.has(record) {
+            // The earlier letter may be unacknowledged, and a rebalance makes the tracker forget it.
+            return self.mark_dead_lettered(dead_letters.settle().await);
+        }
+        self.meter.skipped.one();
         self.tracker().dead_letter_sent(&record.from, record.offset);
         let (connector, task) = (self.connector.as_str(), self.task);
         let cause = Cause { connector, task, stage, class, error };
-        let sent = dead_letters.lock().await.send(record, &cause).await;
+        let sent = dead_letters.send(record, &cause).await;
         self.letter(&sent);
         sent
     }
@@ -132,6 +149,14 @@ impl SinkContext for WorkerSinkContext {
 
     fn keeps_dead_letters(&self) -> bool {
         self.dead_letters.is_some()
+    }
+
+    fn note_attempt(&self, attempt: Attempt) {
+        self.meter.attempts.lock().add(attempt);
+    }
+
+    fn side_topics(&self) -> Option<&dyn SideTopics> {
+        Some(&self.cluster)
     }
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {

@@ -232,7 +232,7 @@ pub(crate) fn log_record((from, record): (TopicPartition, ReadRecord)) -> LogRec
     LogRecord { from, offset, timestamp, key, value, headers }
 }
 
-fn sink_record(original: LogRecord, record: Record) -> SinkRecord {
+pub(crate) fn sink_record(original: LogRecord, record: Record) -> SinkRecord {
     let Record { topic, key, value, headers, .. } = record;
     SinkRecord { original, topic, key, value, headers }
 }

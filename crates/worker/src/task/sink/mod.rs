@@ -19,4 +19,4 @@ mod starts;
 pub(crate) mod startup;
 mod unconfirmed;
 
-pub(crate) use delivery::log_record;
+pub(crate) use delivery::{log_record, sink_record};

@@ -1,0 +1,78 @@
+//! The types with which operators inspect a sink and replay its dead letters.
+
+use async_trait::async_trait;
+use serde::Serialize;
+
+use super::{LogRecord, SinkRecord};
+use crate::{ConnectorError, SideTopics};
+
+/// The worker's settings on which a sink's own settings can depend.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct WorkerOptions {
+    /// Whether records pass transforms before they reach the sink.
+    pub has_transforms: bool,
+    /// Whether bad records are skipped and written to a dead-letter topic.
+    pub keeps_dead_letters: bool,
+}
+
+/// A sink's rules and masks, in the JSON form of a data stream's.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RuleSettings {
+    /// The list of rules.
+    pub rules: serde_json::Value,
+    /// The list of masks.
+    pub masks: serde_json::Value,
+}
+
+/// The way in which a sink's dead letters are replayed.
+pub enum Replay {
+    /// They cannot be replayed, for this reason.
+    Unsupported(&'static str),
+    /// The records are sent again, out of order.
+    Resend(Box<dyn Resender>),
+    /// The source reads the rows again, so that an old change never overwrites a newer row.
+    Reread {
+        /// Whether a snapshot of a whole table removes the rows that the source no longer has.
+        removes_rows: bool,
+    },
+}
+
+/// Sends dead letters to a sink's target, apart from the sink's tasks.
+#[async_trait]
+pub trait Resender: Send {
+    /// Has the contract of [`super::SinkTask::reads_raw`].
+    fn reads_raw(&self, record: &LogRecord) -> bool;
+
+    /// Sends a record once, without retrying. `topic_id` is the id of its original topic. Returns
+    /// false if the sink's settings exclude the record.
+    ///
+    /// # Errors
+    /// If the target did not confirm the record.
+    async fn resend(
+        &mut self,
+        record: &SinkRecord,
+        topic_id: &str,
+        topics: &dyn SideTopics,
+    ) -> Result<bool, ConnectorError>;
+}
+
+/// One HTTP request of a sink. Only administrators may see it, because a response can quote rows.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Attempt {
+    /// The time at which the request was sent, in RFC 3339 with milliseconds.
+    pub at: String,
+    /// The request's idempotency key.
+    pub id: String,
+    /// The HTTP method.
+    pub method: String,
+    /// The number of records in the request.
+    pub records: usize,
+    /// The status of the response, if one arrived.
+    pub status: Option<u16>,
+    /// The cause of the failure. `None` if the request succeeded.
+    pub error: Option<String>,
+    /// The time until the response's headers, or until the failure.
+    pub duration_ms: u32,
+    /// The start of the response's body.
+    pub response: String,
+}

@@ -1,0 +1,181 @@
+//! Decides which rows a source must read again to replace a dead letter. No I/O.
+
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_connector::{Column, Dialect, TableDescription};
+
+/// The length limit of a snapshot's condition, in bytes.
+const MAX_CONDITION_BYTES: usize = 4_000;
+
+const INTEGER_TYPES: [&str; 6] = ["tinyint", "smallint", "mediumint", "int", "integer", "bigint"];
+const TEXT_TYPES: [&str; 8] =
+    ["text", "character", "char", "varchar", "varchar2", "nvarchar", "uuid", "uniqueidentifier"];
+
+/// The rows of a table that replace a dead letter.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Rows {
+    /// The row that meets this SQL condition.
+    Matching(String),
+    /// All rows, because no condition is certain to find the row.
+    All,
+    /// All rows, because only a whole snapshot removes rows from the target.
+    Sweep,
+}
+
+/// A read of the source.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Reread {
+    /// The table's current name.
+    pub(crate) table: String,
+    pub(crate) rows: Rows,
+}
+
+/// Plans the read for a change. `tables` are the source's descriptions in the order of their topic.
+/// Without a `dialect`, tables are read whole.
+pub(crate) fn plan(
+    change: &ChangeEvent<'_>,
+    tables: &[TableDescription],
+    dialect: Option<Dialect>,
+) -> Result<Reread, String> {
+    let name = change.qualified_table().ok_or("the record names no table")?;
+    let version = change.hw.table_version;
+    let then = tables.iter().rfind(|table| table.table == name && Some(table.version) == version);
+    let now = match then.and_then(|then| then.identity.id.as_ref()) {
+        Some(id) => tables.iter().rfind(|table| table.identity.id.as_ref() == Some(id)),
+        None => tables.iter().rfind(|table| table.table == name),
+    };
+    if now.is_some_and(|now| now.identity.is_dropped) {
+        return Err(format!("table {name} was dropped"));
+    }
+    let key = change.key.and_then(key_columns).and_then(Image::parse);
+    let rows = match key.filter(|key| !key.0.is_empty() && keeps_key(change, key)) {
+        None => Rows::Sweep,
+        Some(key) => {
+            let known = then.zip(now).zip(dialect);
+            let condition =
+                known.and_then(|((then, now), dialect)| condition(&key, then, now, dialect));
+            condition.map_or(Rows::All, Rows::Matching)
+        }
+    };
+    Ok(Reread { table: now.map_or(name, |now| &now.table).to_owned(), rows })
+}
+
+/// Returns true if the change only writes the row with this key, and removes no row.
+fn keeps_key(change: &ChangeEvent<'_>, key: &Image<'_>) -> bool {
+    let is_same =
+        |before: Image<'_>| key.0.iter().all(|(name, new)| before.value(name) == Some(new));
+    matches!(change.operation, Operation::Insert | Operation::Update | Operation::SnapshotRow)
+        && change.other_key.is_none()
+        && change.envelope.before.and_then(Image::parse).is_none_or(is_same)
+}
+
+fn condition(
+    key: &Image<'_>,
+    then: &TableDescription,
+    now: &TableDescription,
+    dialect: Dialect,
+) -> Option<String> {
+    let terms = key.0.iter().map(|(name, json)| {
+        let old = then.columns.iter().find(|column| column.name == *name)?;
+        let new = now.columns.iter().find(|new| match &old.id {
+            Some(_) => new.id == old.id,
+            None => new.name == old.name,
+        })?;
+        let is_masked = then.identity.hidden.iter().any(|hidden| hidden.name == old.name);
+        let value = literal(new, json, dialect)
+            .filter(|_| !is_masked && new.source_type == old.source_type)?;
+        Some(format!("{} = {value}", dialect.quote(&new.name)))
+    });
+    let condition = terms.collect::<Option<Vec<_>>>()?.join(" AND ");
+    (condition.len() <= MAX_CONDITION_BYTES).then_some(condition)
+}
+
+/// Writes a value as SQL. Returns `None` for types whose JSON form depends on the source's settings,
+/// and for text that a session's settings could make the database read differently.
+fn literal(column: &Column, json: &str, dialect: Dialect) -> Option<String> {
+    let declared = column.source_type.to_lowercase();
+    let name = declared.split(['(', ' ']).next().filter(|_| !declared.ends_with(']'))?;
+    if INTEGER_TYPES.contains(&name) {
+        // A large unsigned number can be encoded as a negative one, or in base64.
+        let number = json.parse::<i128>().ok()?;
+        return (number >= 0 || !declared.contains("unsigned")).then(|| number.to_string());
+    }
+    let text: String = serde_json::from_str(json).ok().filter(|_| TEXT_TYPES.contains(&name))?;
+    let is_plain =
+        !text.chars().any(|letter| letter.is_control() || "\\$'\u{fffd}".contains(letter));
+    let prefix = if dialect == Dialect::SqlServer { "N" } else { "" };
+    is_plain.then(|| format!("{prefix}'{text}'"))
+}
+
+/// Joins the conditions of single rows into as few conditions as the length limit allows.
+pub(crate) fn joined<'a>(conditions: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    const OR: &str = " OR ";
+    let mut joined = Vec::<String>::new();
+    for condition in conditions {
+        match joined.last_mut() {
+            Some(last) if last.len() + OR.len() + condition.len() <= MAX_CONDITION_BYTES => {
+                last.extend([OR, condition]);
+            }
+            _ => joined.push(condition.to_owned()),
+        }
+    }
+    joined
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::snapshot::check_condition;
+
+    use super::*;
+
+    fn table(name: &str, key: &str, source_type: &str) -> TableDescription {
+        let id = Some("1".to_owned());
+        let column = Column {
+            name: key.into(),
+            source_type: source_type.into(),
+            id: id.clone(),
+            ..Column::default()
+        };
+        let mut table = TableDescription {
+            table: name.into(),
+            version: 1,
+            columns: vec![column],
+            ..Default::default()
+        };
+        table.identity.id = id;
+        table
+    }
+
+    #[test]
+    fn a_key_is_read_under_its_current_names_only_if_that_repairs_the_target() {
+        let matching = |value| Rows::Matching(format!(r#""new ""id" = {value}"#));
+        for (op, before, source_type, key, rows) in [
+            ("c", "null", "bigint", "9007199254740993", matching("9007199254740993")),
+            ("u", r#"{"id":"é"}"#, "character varying(9)", r#""é""#, matching("'é'")),
+            ("u", r#"{"id":2}"#, "integer", "1", Rows::Sweep),
+            ("d", r#"{"id":1}"#, "integer", "1", Rows::Sweep),
+            ("r", "null", "date", "19000", Rows::All),
+            ("c", "null", "bigint unsigned", "-1", Rows::All),
+            ("c", "null", "text", r#""a' OR 'b""#, Rows::All),
+            ("c", "null", "text", r#""a\\""#, Rows::All),
+        ] {
+            let headers = [("hw".to_owned(), r#"{"v":1,"g":"07","pos":"1","i":0,"tv":1}"#.into())];
+            let value = format!(
+                r#"{{"op":"{op}","before":{before},"source":{{"schema":"s","table":"t"}}}}"#
+            );
+            let key = format!(r#"{{"id":{key}}}"#);
+            let change =
+                ChangeEvent::decode(0, Some(key.as_bytes()), Some(value.as_bytes()), &headers)
+                    .unwrap();
+            let tables = [table("s.t", "id", source_type), table("s.u", "new \"id", source_type)];
+            let expected = Reread { table: "s.u".to_owned(), rows };
+            assert_eq!(plan(&change, &tables, Some(Dialect::Postgres)), Ok(expected), "{key}");
+        }
+    }
+
+    #[test]
+    fn joined_conditions_are_accepted_and_complete() {
+        let conditions = joined(["id = 1234567"; 500]);
+        assert!(conditions.iter().all(|condition| check_condition(condition).is_ok()));
+        assert_eq!((conditions.len(), conditions.concat().matches("id").count()), (2, 500));
+    }
+}

@@ -1,0 +1,41 @@
+//! The doctor's findings about a sink's dead letters, rules and masks.
+
+use std::time::Duration;
+
+use highwater_cdc::rules::Warning;
+use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
+
+use crate::herder::Herder;
+
+/// The time after which the doctor uses the previous count of dead letters.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
+    let Ok(plan) = herder.plan(name) else { return Vec::new() };
+    drop(tokio::time::timeout(COUNT_TIMEOUT, Box::pin(herder.count_dead_letters(name))).await);
+    let pending = herder.pending_dead_letters(name).filter(|count| *count > 0);
+    let warnings = herder.sink_warnings(&plan).await;
+    pending.map(of_dead_letters).into_iter().chain(warnings.into_iter().map(of_rule)).collect()
+}
+
+fn of_dead_letters(count: u64) -> Finding {
+    let subject = if count == 1 { "dead letter is" } else { "dead letters are" };
+    Finding::new(
+        Severity::Warning,
+        "DEAD_LETTERS_PENDING",
+        format!("{count} {subject} neither replayed nor dismissed"),
+        "the target lacks these records, and the dead-letter topic keeps them only for its retention time",
+        format!("highwater dead-letters list {CONNECTOR_NAME}"),
+    )
+}
+
+fn of_rule(Warning { code, what, sql }: Warning) -> Finding {
+    let finding = Finding::new(
+        Severity::Warning,
+        code,
+        what,
+        "the receiver may get other records or values than the rules and masks intend",
+        "correct the rule or the mask, or run the SQL in the warning",
+    );
+    Finding { sql: sql.map(Into::into), ..finding }
+}

@@ -1,0 +1,128 @@
+//! Replays the dead letters of a database target by requesting snapshots of their rows. The source
+//! orders those rows against its changes, so they never overwrite newer ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cdc::decode::Operation;
+use highwater_connector::text::shell_word;
+use highwater_connector::{Dialect, TableDescription};
+use serde_json::json;
+
+use super::{LetterOutcome, NO_ORIGIN, Outcomes};
+use crate::dead_letters::reread::{self, Reread, Rows};
+use crate::dead_letters::{Letter, LetterId};
+use crate::herder::{Herder, Refusal};
+use crate::plan::SourcePipeline;
+
+/// The rows that replace each letter of one table.
+type TableLetters = BTreeMap<LetterId, Rows>;
+
+pub(super) async fn all(
+    herder: &Herder,
+    letters: &[Letter],
+    removes_rows: bool,
+    swept_tables: &mut BTreeSet<String>,
+) -> Result<Outcomes, Refusal> {
+    let (mut outcomes, mut topics) = (Outcomes::new(), BTreeMap::<_, Vec<_>>::new());
+    for letter in letters {
+        topics
+            .entry(letter.cause.as_ref().map(|cause| &cause.origin.topic))
+            .or_default()
+            .push(letter);
+    }
+    for (topic, letters) in topics {
+        let Some(source) = topic.and_then(|topic| herder.source_writing(topic)) else {
+            let why = topic.map_or(NO_ORIGIN.to_owned(), |topic| {
+                format!("no source connector writes topic {topic}")
+            });
+            outcomes.extend(
+                letters.iter().map(|letter| (letter.id, LetterOutcome::Failed(why.clone()))),
+            );
+            continue;
+        };
+        let described = herder.described_tables(&source).await?;
+        let removes_rows = removes_rows && !source.config.list("skipped.operations").contains(&"d");
+        let mut tables = BTreeMap::<String, TableLetters>::new();
+        for letter in letters {
+            match plan(letter, &described, dialect(&source), removes_rows, swept_tables) {
+                Ok(Reread { table, rows }) => {
+                    drop(tables.entry(table).or_default().insert(letter.id, rows))
+                }
+                Err(why) => drop(outcomes.insert(letter.id, LetterOutcome::Failed(why))),
+            }
+        }
+        for (table, letters) in tables {
+            let requested = Box::pin(request(herder, &source.name, &table, &letters)).await;
+            let outcome =
+                requested.unwrap_or_else(|refusal| LetterOutcome::Failed(refusal.message()));
+            outcomes.extend(letters.keys().map(|id| (*id, outcome.clone())));
+            swept_tables.extend(letters.values().any(|rows| *rows == Rows::Sweep).then_some(table));
+        }
+    }
+    Ok(outcomes)
+}
+
+fn plan(
+    letter: &Letter,
+    described: &[TableDescription],
+    dialect: Option<Dialect>,
+    removes_rows: bool,
+    swept_tables: &BTreeSet<String>,
+) -> Result<Reread, String> {
+    let change = letter.change().ok_or("the record is not a database change in JSON")?;
+    let mut read = reread::plan(&change, described, dialect)?;
+    // A snapshot with a skipped row removes nothing, so an earlier replay's sweep may still be due.
+    if removes_rows
+        && change.operation == Operation::SnapshotRow
+        && swept_tables.contains(&read.table)
+    {
+        read.rows = Rows::Sweep;
+    }
+    if read.rows == Rows::Sweep && !removes_rows {
+        return Err(
+            "rows may have to be removed, which this pipeline's snapshots do not do".to_owned()
+        );
+    }
+    Ok(read)
+}
+
+async fn request(
+    herder: &Herder,
+    source: &str,
+    table: &str,
+    letters: &TableLetters,
+) -> Result<LetterOutcome, Refusal> {
+    let keys = letters.values().map(|rows| match rows {
+        Rows::Matching(condition) => Some(condition.as_str()),
+        Rows::All | Rows::Sweep => None,
+    });
+    let extent = if let Some(keys) = keys.collect::<Option<BTreeSet<_>>>() {
+        for condition in reread::joined(keys) {
+            herder
+                .order(source, "snapshot", &json!({ "tables": [table], "where": condition }))
+                .await?;
+        }
+        "the key in"
+    } else {
+        herder.order(source, "snapshot", &json!({ "tables": [table] })).await?;
+        "all of"
+    };
+    Ok(LetterOutcome::Requested(format!(
+        "a read of {extent} {table}; see highwater snapshot {} --status",
+        shell_word(source)
+    )))
+}
+
+/// Returns the dialect of a source's conditions, unless transforms may have changed its keys.
+fn dialect(source: &SourcePipeline) -> Option<Dialect> {
+    if source.conversion.as_ref().is_some_and(|conversion| conversion.has_transforms()) {
+        return None;
+    }
+    source.connector.classes().iter().find_map(|class| match *class {
+        "postgres" => Some(Dialect::Postgres),
+        "mysql" => Some(Dialect::MySql),
+        "sqlserver" => Some(Dialect::SqlServer),
+        "oracle" => Some(Dialect::Oracle),
+        _ => None,
+    })
+}

@@ -1,0 +1,65 @@
+//! Replays dead letters by sending them again, through the sink's current converters and transforms.
+
+use std::time::Duration;
+
+use highwater_connector::{ConnectorError, LogRecord, Resender, SinkRecord};
+use tokio::time::{Instant, timeout};
+
+use super::{LetterOutcome, NO_ORIGIN, Outcomes};
+use crate::dead_letters::Letter;
+use crate::plan::SinkPipeline;
+use crate::storage::{Cluster, log_error};
+use crate::task::sink::sink_record;
+
+/// The time after which a request starts no further letter. Together with [`TIMEOUT`], it is below
+/// the timeout of a REST request.
+const BUDGET: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn all(
+    sink: &SinkPipeline,
+    cluster: &Cluster,
+    mut resender: Box<dyn Resender>,
+    letters: &[Letter],
+) -> Outcomes {
+    let (began, mut outcomes) = (Instant::now(), Outcomes::new());
+    for letter in letters {
+        let outcome = match letter.original() {
+            None => LetterOutcome::Failed(NO_ORIGIN.to_owned()),
+            Some(record) => {
+                match timeout(TIMEOUT, one(sink, cluster, &mut *resender, record)).await {
+                    Ok(Ok(true)) => LetterOutcome::Delivered,
+                    Ok(Ok(false)) => LetterOutcome::Excluded,
+                    Ok(Err(error)) => LetterOutcome::Failed(sink.redactor.text(&error.what)),
+                    Err(_) => {
+                        LetterOutcome::Failed(format!("no response within {} s", TIMEOUT.as_secs()))
+                    }
+                }
+            }
+        };
+        outcomes.insert(letter.id, outcome);
+        if began.elapsed() > BUDGET {
+            break;
+        }
+    }
+    outcomes
+}
+
+async fn one(
+    SinkPipeline { conversion, .. }: &SinkPipeline,
+    cluster: &Cluster,
+    resender: &mut dyn Resender,
+    original: LogRecord,
+) -> Result<bool, ConnectorError> {
+    let topic = cluster.admin.describe_topic(&original.from.topic).await;
+    let topic_id = topic.map_err(|error| log_error(&error))?.map(|topic| topic.id.to_string());
+    let record = if !conversion.has_transforms() && resender.reads_raw(&original) {
+        SinkRecord::raw(original)
+    } else {
+        let converted =
+            conversion.read(&original).await.and_then(|read| conversion.transform(read));
+        let Some(converted) = converted.map_err(|failure| failure.error)? else { return Ok(false) };
+        sink_record(original, converted)
+    };
+    resender.resend(&record, &topic_id.unwrap_or_default(), cluster).await
+}

@@ -1,0 +1,35 @@
+//! The routes that show a webhook's latest requests, and send a test request.
+
+use axum::Json;
+use axum::extract::State;
+use serde_json::json;
+
+use super::request::Segments;
+use super::{Answer, App};
+use crate::herder::{Refusal, ResourceKind};
+use crate::telemetry::attempts::shortened;
+
+pub(crate) const LIST: &str = "/highwater/v1/connectors/{connector}/tasks/{task}/attempts";
+pub(crate) const TEST: &str = "/highwater/v1/connectors/{connector}/test";
+
+pub(crate) async fn list(
+    State(herder): App,
+    Segments((name, task)): Segments<(String, u32)>,
+) -> Answer {
+    herder.sink_pipeline(&name)?;
+    let missing =
+        || Refusal::Unknown(ResourceKind::Task, format!("Connector {name} has no task {task}"));
+    let meter = herder.shared.meters.of(&name, task).ok_or_else(missing)?;
+    let attempts = meter.attempts.lock().newest_first();
+    Ok(Json(json!({ "attempts": attempts })))
+}
+
+pub(crate) async fn test(State(herder): App, Segments(name): Segments<String>) -> Answer {
+    let sink =
+        herder.sink_pipeline(&name)?.fresh(&herder.config).await.map_err(Refusal::Connector)?;
+    let sent = sink.connector.send_test(&sink.config).await;
+    let attempt = sent.map_err(|error| Refusal::Connector(sink.redactor.error(error)))?;
+    let attempt =
+        attempt.ok_or_else(|| Refusal::BadRequest(format!("Connector {name} is not a webhook")))?;
+    Ok(Json(json!(shortened(sink.redactor.attempt(attempt)))))
+}

@@ -1,0 +1,35 @@
+//! The latest requests of a sink task.
+
+use std::collections::VecDeque;
+
+use highwater_connector::Attempt;
+
+const KEPT: usize = 25;
+const RESPONSE_BYTES: usize = 512;
+
+/// Keeps failures apart from successes, so that a busy task does not displace them.
+#[derive(Debug, Default)]
+pub(crate) struct Attempts {
+    succeeded: VecDeque<Attempt>,
+    failed: VecDeque<Attempt>,
+}
+
+impl Attempts {
+    pub(crate) fn add(&mut self, attempt: Attempt) {
+        let kept = if attempt.error.is_some() { &mut self.failed } else { &mut self.succeeded };
+        kept.truncate(KEPT - 1);
+        kept.push_front(shortened(attempt));
+    }
+
+    pub(crate) fn newest_first(&self) -> Vec<Attempt> {
+        let mut all: Vec<_> = self.succeeded.iter().chain(&self.failed).cloned().collect();
+        all.sort_by(|one, other| other.at.cmp(&one.at));
+        all
+    }
+}
+
+/// Truncates the response. Redact it first, because a part of a secret is not recognised.
+pub(crate) fn shortened(mut attempt: Attempt) -> Attempt {
+    attempt.response.truncate(attempt.response.floor_char_boundary(RESPONSE_BYTES));
+    attempt
+}
