@@ -1,21 +1,28 @@
 //! The HTTP client that signs and sends the sink's requests.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use highwater_connector::Problem;
+use highwater_connector::{Attempt, Problem};
 use highwater_net::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use highwater_net::http::{HttpError, StatusCode, client_builder, read_response};
+use highwater_net::http::{HttpError, StatusCode, client_builder};
+use jiff::Timestamp;
+use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 
-use crate::message::{Message, hashed};
-use crate::response::retry_after;
+use crate::error::status_text;
+use crate::message::{Message, Route, hashed};
+use crate::response::{ResponseOutcome, retry_after};
 use crate::settings::{Body, Settings, URL};
 
-/// Maximum number of bytes read from a response body. The body is read only so that the connection
-/// can be reused.
+/// Maximum number of bytes read from a response body. A connection can be reused only after the
+/// whole body is read.
 const MAX_BODY_BYTES: usize = 64 << 10;
+/// Header values shorter than this are not hidden in a response, because they match ordinary text.
+const MIN_SECRET_BYTES: usize = 4;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time after which the client closes an idle connection. Many servers close idle connections
@@ -24,33 +31,43 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A request's idempotency key and body, which stay the same when the request is retried.
 pub(crate) struct Request {
-    id: String,
-    body: Bytes,
+    pub(crate) id: String,
+    pub(crate) body: Bytes,
+    pub(crate) records: usize,
+    pub(crate) route: Route,
 }
 
 impl Request {
     pub(crate) fn new(messages: &[Arc<Message>], body: Body) -> Self {
-        if let ([message], Body::Value | Body::Record) = (messages, body) {
-            return Self { id: message.id.clone(), body: message.json.clone() };
+        if let ([message], Body::Row | Body::Value | Body::Record) = (messages, body) {
+            let Message { id, json, route, .. } = &**message;
+            return Self { id: id.clone(), body: json.clone(), records: 1, route: route.clone() };
         }
         let items: Vec<&[u8]> = messages.iter().map(|message| &*message.json).collect();
         Self {
             id: hashed("batch", messages.iter().map(|message| message.id.as_bytes())),
             body: [b"[", items.join(&b',').as_slice(), b"]"].concat().into(),
+            records: messages.len(),
+            route: Route::default(),
         }
     }
 }
 
-/// A response's status and `Retry-After` delay. The body is discarded, because it could contain
-/// secrets or row data from the request.
+/// The result of one request.
 pub(crate) struct Response {
-    pub(crate) status: StatusCode,
+    pub(crate) outcome: ResponseOutcome,
+    /// `None` if no response arrived.
+    pub(crate) status: Option<StatusCode>,
     pub(crate) retry_after: Option<Duration>,
+    /// It has the response's body, which must not reach an error or the log.
+    pub(crate) attempt: Attempt,
 }
 
 pub(crate) struct Client {
     http: reqwest::Client,
-    pub(crate) settings: Settings,
+    pub(crate) settings: Arc<Settings>,
+    /// The credentials that a response could echo, longest first.
+    secrets: Vec<String>,
 }
 
 impl Client {
@@ -63,27 +80,98 @@ impl Client {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()
             .map_err(|error| Problem::new(URL, format!("cannot be used: {}", cause(error))))?;
-        Ok(Self { http, settings })
+        Ok(Self { http, secrets: secrets(&settings), settings: Arc::new(settings) })
     }
 
-    /// Sends the request once, without retrying. If no response arrives, returns a message that
-    /// gives the cause.
-    pub(crate) async fn post(&self, Request { id, body }: &Request) -> Result<Response, String> {
-        let Settings { url, signer, timeout: limit, .. } = &self.settings;
+    /// Sends the request once, without retrying.
+    pub(crate) async fn send(&self, request: &Request) -> Response {
+        let (at, began) = (Timestamp::now(), Instant::now());
+        let sent = self.exchange(request).await;
+        let mut attempt = Attempt {
+            at: format!("{at:.3}"),
+            id: request.id.clone(),
+            method: self.settings.method(request.route.is_delete).to_string(),
+            records: request.records,
+            status: sent.as_ref().ok().map(|response| response.status().as_u16()),
+            error: sent.as_ref().err().cloned(),
+            duration_ms: began.elapsed().as_millis().try_into().unwrap_or(u32::MAX),
+            response: String::new(),
+        };
+        let Ok(response) = sent else {
+            return Response {
+                outcome: ResponseOutcome::Retry,
+                status: None,
+                retry_after: None,
+                attempt,
+            };
+        };
+        let (status, retry_after) =
+            (response.status(), retry_after(response.headers(), SystemTime::now()));
+        let outcome = match status.as_u16() {
+            // A repeated delete finds its row gone.
+            404 | 410 if attempt.method == "DELETE" && self.settings.has_key_in_path() => {
+                ResponseOutcome::Delivered
+            }
+            status => self.settings.statuses.verdict(status),
+        };
+        attempt.error = (outcome != ResponseOutcome::Delivered).then(|| status_text(status));
+        attempt.response = self.body_text(response).await;
+        Response { outcome, status: Some(status), retry_after, attempt }
+    }
+
+    async fn exchange(
+        &self,
+        Request { id, body, route, .. }: &Request,
+    ) -> Result<reqwest::Response, String> {
+        let Settings { url, signer, timeout: limit, .. } = &*self.settings;
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let mut request = self.http.post(url.clone()).body(body.clone());
+        let (method, url) =
+            (self.settings.method(route.is_delete), route.url.as_ref().unwrap_or(url));
+        let mut request = self.http.request(method, url.clone()).body(body.clone());
         request = request.header("webhook-id", id).header("idempotency-key", id);
         request = request.header("webhook-timestamp", timestamp);
         if let Some(signature) = signer.sign(id, timestamp, body) {
             request = request.header("webhook-signature", signature);
         }
+        for (name, value) in &route.headers {
+            request = request.header(*name, value);
+        }
         let late = |_| format!("no response within {} ms", limit.as_millis());
-        let response = timeout(*limit, request.send()).await.map_err(late)?.map_err(cause)?;
-        let status = response.status();
-        let retry_after = retry_after(response.headers(), SystemTime::now());
-        drop(timeout(BODY_TIMEOUT, read_response(response, MAX_BODY_BYTES)).await);
-        Ok(Response { status, retry_after })
+        timeout(*limit, request.send()).await.map_err(late)?.map_err(cause)
     }
+
+    /// Reads as much of a body as the limits allow, and hides the credentials in it.
+    async fn body_text(&self, mut response: reqwest::Response) -> String {
+        let mut body = Vec::new();
+        let read = async {
+            while body.len() <= MAX_BODY_BYTES
+                && let Ok(Some(chunk)) = response.chunk().await
+            {
+                body.extend_from_slice(&chunk);
+            }
+        };
+        timeout(BODY_TIMEOUT, read).await.unwrap_or_default();
+        let text = String::from_utf8_lossy(&body).into_owned();
+        self.secrets.iter().fold(text, |text, secret| text.replace(secret, "********"))
+    }
+}
+
+/// Returns each word of the extra headers, and the URL's login as it is sent.
+fn secrets(Settings { url, headers, .. }: &Settings) -> Vec<String> {
+    let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let mut secrets = Vec::new();
+    if let Some(password) = url.password().map(decoded) {
+        secrets.extend([
+            BASE64_STANDARD.encode(format!("{}:{password}", decoded(url.username()))),
+            password,
+        ]);
+    }
+    for value in headers.values() {
+        secrets.extend(String::from_utf8_lossy(value.as_bytes()).split(' ').map(str::to_owned));
+    }
+    secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    secrets
 }
 
 /// Describes an error without the URL.

@@ -1,14 +1,15 @@
-//! Delivers batches of records in the background and retries failed requests. A rejected batch is
-//! split repeatedly to find the record that the receiver rejects.
+//! Delivers batches of records in the background and retries failed requests. A batch that is
+//! rejected or keeps failing is split repeatedly, to find the record that causes it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::{ConnectorError, SinkContext, SinkRecord, TopicPartition};
+use highwater_connector::{Attempt, ConnectorError, SinkContext, SinkRecord, TopicPartition};
 use highwater_net::http::StatusCode;
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;
@@ -18,13 +19,27 @@ use crate::error;
 use crate::message::Message;
 use crate::queue::{Batch, Queue};
 use crate::response::ResponseOutcome;
+use crate::retry::{Failures, ReceiverHealth, may_concern_record};
 
 /// The interval at which a waiting request checks whether it may be sent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The pause of each retry slot while the receiver is down. It bounds the rate of retries, however
+/// many records wait.
+const DOWN_PAUSE: Duration = Duration::from_millis(250);
+
+/// The number of failures after which a batch is split, if a record may be their cause.
+const SPLIT_AFTER: u64 = 3;
+
 pub(crate) struct Engine {
     pub(crate) client: Arc<Client>,
     pub(crate) context: Arc<dyn SinkContext>,
+    /// One permit for each request in flight.
+    slots: Semaphore,
+    /// A retry also needs one of these, so that slow retries leave slots for new records.
+    retry_slots: Semaphore,
     state: Mutex<State>,
 }
 
@@ -34,6 +49,9 @@ pub(crate) struct State {
     /// it starts.
     pub(crate) deliveries: BTreeMap<u64, Delivery>,
     serial: u64,
+    health: ReceiverHealth,
+    /// The time at which a failed request was last logged.
+    logged: Option<Instant>,
     pub(crate) is_paused: bool,
     /// The time before which the task sends no request, as set by the latest `Retry-After` header.
     not_before: Instant,
@@ -51,7 +69,7 @@ pub(crate) struct Delivery {
     /// The time at which the current request first failed, and the cause of its latest failure.
     /// `None` if the request has not failed.
     pub(crate) failing: Option<(Timestamp, String)>,
-    pub(crate) is_waiting: bool,
+    is_in_flight: bool,
     pub(crate) task: JoinHandle<()>,
 }
 
@@ -67,6 +85,18 @@ impl State {
         self.not_before.saturating_duration_since(Instant::now())
     }
 
+    /// Returns true if a request for these partitions is in flight, or about to be sent for the
+    /// first time.
+    pub(crate) fn is_sending(&self, partitions: &[TopicPartition]) -> bool {
+        let mut own =
+            self.deliveries.values().filter(|delivery| partitions.contains(&delivery.partition));
+        own.any(|delivery| delivery.is_in_flight || delivery.failing.is_none() && self.may_send())
+    }
+
+    fn first_attempts(&self) -> usize {
+        self.deliveries.values().filter(|delivery| delivery.failing.is_none()).count()
+    }
+
     fn may_send(&self) -> bool {
         !self.is_paused && self.failure.is_none() && self.requested_wait().is_zero()
     }
@@ -78,6 +108,8 @@ impl Engine {
             queue: Queue::new(client.settings.limits),
             deliveries: BTreeMap::new(),
             serial: 0,
+            logged: None,
+            health: ReceiverHealth::default(),
             is_paused: false,
             not_before: Instant::now(),
             failure: None,
@@ -86,7 +118,9 @@ impl Engine {
             retries: 0,
             consecutive_rejections: 0,
         };
-        Arc::new(Self { client, context, state: Mutex::new(state) })
+        let requests = client.settings.limits.requests;
+        let [slots, retry_slots] = [requests, (requests / 2).max(1)].map(Semaphore::new);
+        Arc::new(Self { client, context, slots, retry_slots, state: Mutex::new(state) })
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -94,18 +128,18 @@ impl Engine {
     }
 
     /// Applies `change` to the engine's state. Then starts a delivery for each batch that may be
-    /// sent, up to the limit on concurrent requests.
+    /// sent, up to the limit on concurrent requests. Deliveries that have failed do not count.
     pub(crate) fn change(self: &Arc<Self>, change: impl FnOnce(&mut State)) {
         let mut state = self.state();
         change(&mut state);
         while state.may_send()
-            && state.deliveries.len() < self.client.settings.limits.requests
+            && state.first_attempts() < self.client.settings.limits.requests
             && let Some(batch) = state.queue.take()
         {
             state.serial += 1;
             let (serial, partition) = (state.serial, batch[0].record.from.clone());
             let task = tokio::spawn(Arc::clone(self).run(serial, batch).in_current_span());
-            let delivery = Delivery { partition, failing: None, is_waiting: false, task };
+            let delivery = Delivery { partition, failing: None, is_in_flight: false, task };
             state.deliveries.insert(serial, delivery);
         }
     }
@@ -120,83 +154,110 @@ impl Engine {
         });
     }
 
-    /// Sends a batch. If the receiver rejects it, splits it in half and repeats until the rejected
-    /// record is isolated. The halves are sent one after the other, to keep the records in order.
-    async fn deliver(&self, serial: u64, batch: &[Arc<Message>]) -> Result<(), ConnectorError> {
+    /// Sends a batch until it is delivered, skipped, or returned to the queue to be split.
+    async fn deliver(
+        self: &Arc<Self>,
+        serial: u64,
+        batch: &[Arc<Message>],
+    ) -> Result<(), ConnectorError> {
         let settings = &self.client.settings;
-        let mut parts = vec![batch];
-        while let Some(part) = parts.pop() {
-            let status = self.send(serial, &Request::new(part, settings.body)).await;
-            match (settings.statuses.verdict(status.as_u16()), part) {
-                (ResponseOutcome::Delivered, _) => {
+        let request = Request::new(batch, settings.body);
+        let (mut backoff, mut failures) = (settings.backoff.clone(), self.state().health.begin());
+        loop {
+            let response = self.attempt(serial, &request, &mut failures).await;
+            let is_exhausted = settings.max_attempts.is_some_and(|limit| failures.counted >= limit);
+            let is_suspect = failures.counted >= SPLIT_AFTER
+                || failures.total >= SPLIT_AFTER
+                    && response.attempt.status.is_some_and(may_concern_record);
+            match (response.outcome, response.status, batch) {
+                (ResponseOutcome::Delivered, ..) => {
                     let mut state = self.state();
-                    state.queue.complete(part);
-                    state.delivered += part.len();
+                    state.delivered += batch.len();
                     state.consecutive_rejections = 0;
                 }
-                (ResponseOutcome::Rejected, [message]) => {
-                    self.reject(message, status).await?;
-                    self.state().queue.complete(part);
+                (ResponseOutcome::Refused, Some(status), _) => {
+                    return Err(error::refused(&settings.origin, status));
                 }
-                (ResponseOutcome::Rejected, _) => {
-                    let (first, second) = part.split_at(part.len() / 2);
-                    parts.extend([second, first]);
+                (ResponseOutcome::Rejected, Some(status), [message]) => {
+                    self.reject(message, status).await?
                 }
-                _ => return Err(error::refused(&settings.origin, status)),
+                (_, _, [message]) if is_exhausted => {
+                    let (count, cause) =
+                        (failures.total, response.attempt.error.unwrap_or_default());
+                    let why = format!(
+                        "was not accepted by {} at attempt {count}: {cause}",
+                        settings.origin
+                    );
+                    self.report(&SinkRecord::raw(message.record.clone()), &why).await?;
+                }
+                (outcome, _, [_, _, ..])
+                    if outcome == ResponseOutcome::Rejected || is_exhausted || is_suspect =>
+                {
+                    self.state().queue.split(batch);
+                    return Ok(());
+                }
+                _ => {
+                    self.postpone(serial, response.attempt);
+                    sleep(backoff.next_delay()).await;
+                    continue;
+                }
             }
+            self.state().queue.complete(batch);
+            return Ok(());
         }
-        Ok(())
     }
 
-    /// Sends a request, retrying it until the response has a status that is not retriable. Returns
-    /// that status.
-    async fn send(&self, serial: u64, request: &Request) -> StatusCode {
-        let settings = &self.client.settings;
-        let (mut backoff, mut due) = (settings.backoff.clone(), Instant::now());
-        loop {
-            self.wait(serial, due).await;
-            let (cause, retry_after) = match self.client.post(request).await {
-                Ok(Response { status, retry_after }) => {
-                    if settings.statuses.verdict(status.as_u16()) != ResponseOutcome::Retry {
-                        self.state().deliveries.entry(serial).and_modify(|it| it.failing = None);
-                        return status;
-                    }
-                    (error::status_text(status), retry_after)
-                }
-                Err(cause) => (cause, None),
-            };
-            let (now, delay) = (Instant::now(), backoff.next_delay());
-            if backoff.attempts().is_power_of_two() {
-                let (receiver, attempt) = (&settings.origin, backoff.attempts());
-                tracing::warn!(receiver, attempt, cause, "a request failed and will be retried");
+    /// Sends a request once, as soon as a slot is free and the task may send.
+    async fn attempt(&self, serial: u64, request: &Request, failures: &mut Failures) -> Response {
+        let retry_slot =
+            if failures.total > 0 { self.retry_slots.acquire().await.ok() } else { None };
+        if retry_slot.is_some() && self.state().health.is_down() {
+            sleep(DOWN_PAUSE).await;
+        }
+        let _slot = self.slots.acquire().await;
+        while !self.begin_request(serial) {
+            sleep(CHECK_INTERVAL).await;
+        }
+        let response = self.client.send(request).await;
+        self.context.note_attempt(response.attempt.clone());
+        let mut state = self.state();
+        match response.outcome {
+            ResponseOutcome::Delivered => state.health.succeed(),
+            ResponseOutcome::Retry => {
+                state.health.fail(failures, response.attempt.status);
+                let requested = Instant::now() + response.retry_after.unwrap_or_default();
+                state.not_before = state.not_before.max(requested);
             }
-            due = now + delay;
-            let mut state = self.state();
+            ResponseOutcome::Rejected | ResponseOutcome::Refused => {}
+        }
+        response
+    }
+
+    /// Returns false if the task may not send now, or the delivery has been cancelled.
+    fn begin_request(&self, serial: u64) -> bool {
+        let mut state = self.state();
+        let may_send = state.may_send();
+        let Some(delivery) = state.deliveries.get_mut(&serial) else { return false };
+        delivery.is_in_flight = may_send;
+        may_send
+    }
+
+    /// Notes that a delivery waits for a retry, and starts another one in its place.
+    fn postpone(self: &Arc<Self>, serial: u64, failed: Attempt) {
+        let cause = failed.error.unwrap_or_default();
+        self.change(|state| {
             state.retries += 1;
-            state.not_before = state.not_before.max(now + retry_after.unwrap_or_default());
-            if let Some(Delivery { failing, .. }) = state.deliveries.get_mut(&serial) {
-                *failing = Some((failing.take().map_or_else(Timestamp::now, |it| it.0), cause));
+            if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+                state.logged = Some(Instant::now());
+                let (receiver, retries) = (&self.client.settings.origin, state.retries);
+                tracing::warn!(receiver, retries, cause, "a request failed and will be retried");
             }
-        }
-    }
-
-    /// Waits until the time `due`, and until the task is allowed to send. Never completes if the
-    /// delivery numbered `serial` has been cancelled.
-    async fn wait(&self, serial: u64, due: Instant) {
-        loop {
-            let left = due.saturating_duration_since(Instant::now());
+            if let Some(Delivery { failing, is_in_flight, .. }) = state.deliveries.get_mut(&serial)
             {
-                let mut state = self.state();
-                let is_ready = left.is_zero() && state.may_send();
-                if let Some(delivery) = state.deliveries.get_mut(&serial) {
-                    delivery.is_waiting = !is_ready;
-                    if is_ready {
-                        return;
-                    }
-                }
+                let since = failing.take().map_or_else(Timestamp::now, |(since, _)| since);
+                (*failing, *is_in_flight) = (Some((since, cause)), false);
             }
-            sleep(if left.is_zero() { CHECK_INTERVAL } else { left }).await;
-        }
+        });
     }
 
     async fn reject(&self, message: &Message, status: StatusCode) -> Result<(), ConnectorError> {

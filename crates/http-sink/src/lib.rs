@@ -1,8 +1,10 @@
 //! A sink that posts records to an HTTP endpoint: at least once, in order per key, with an
 //! idempotency key and a [Standard Webhooks](https://www.standardwebhooks.com) signature.
 //!
-//! `message` turns a record into JSON, `queue` decides which messages may be sent, and `response`
-//! decides what a status means. `client` sends one request, and `engine` retries and splits batches.
+//! `encode` applies rules and masks, `message` turns a record into JSON, and `path` gives its URL.
+//! `queue` decides which messages may be sent, `response` what a status means, and `retry` whether a
+//! failure counts. `client` sends one request, and `engine` retries and splits batches. `manual`
+//! sends replays and the test request.
 //!
 //! The sink posts only to the URLs that the server's operator allows:
 //!
@@ -21,19 +23,28 @@
 
 mod allowed_urls;
 mod client;
+mod encode;
 mod engine;
 mod error;
+mod manual;
 mod message;
+mod path;
 mod queue;
 mod response;
+mod retry;
 mod settings;
 mod signature;
 mod task;
 
-use highwater_connector::{Config, ConfigDef, ConnectorError, Problem, SinkConnector, SinkTask};
+use async_trait::async_trait;
+use highwater_connector::{
+    Attempt, Config, ConfigDef, ConnectorError, Problem, Replay, RuleSettings, SinkConnector,
+    SinkTask, WorkerOptions,
+};
 
 pub use allowed_urls::{ALLOWED_URLS, AllowedUrls};
-use settings::Settings;
+use manual::ManualSender;
+use settings::{MASKS, RULES, Settings, json_list};
 
 /// The HTTP sink plugin.
 pub struct HttpSink {
@@ -46,8 +57,13 @@ impl HttpSink {
     pub fn new(allowed: AllowedUrls) -> Self {
         Self { allowed, definition: ConfigDef::new(settings::KEYS.to_vec()) }
     }
+
+    fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
+        Settings::read(config, &self.allowed).map_err(error::invalid)
+    }
 }
 
+#[async_trait]
 impl SinkConnector for HttpSink {
     fn classes(&self) -> &'static [&'static str] {
         &["io.highwater.http.HttpSinkConnector", "HttpSinkConnector", "HttpSink", "http-sink"]
@@ -69,8 +85,30 @@ impl SinkConnector for HttpSink {
         Settings::read(config, &self.allowed).err().into_iter().collect()
     }
 
+    fn conflicts(&self, config: &Config, worker: WorkerOptions) -> Vec<Problem> {
+        self.settings(config).map(|settings| settings.conflicts(worker)).unwrap_or_default()
+    }
+
+    fn rules(&self, config: &Config) -> Option<RuleSettings> {
+        config.given(RULES).or(config.given(MASKS))?;
+        Some(RuleSettings {
+            rules: json_list(config, RULES).ok()?,
+            masks: json_list(config, MASKS).ok()?,
+        })
+    }
+
+    fn replay(&self, config: &Config) -> Replay {
+        match self.settings(config).and_then(ManualSender::new) {
+            Ok(sender) => Replay::Resend(Box::new(sender)),
+            Err(_) => Replay::Unsupported("its configuration is invalid"),
+        }
+    }
+
+    async fn send_test(&self, config: &Config) -> Result<Option<Attempt>, ConnectorError> {
+        Ok(Some(ManualSender::new(self.settings(config)?)?.send_test().await))
+    }
+
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        let settings = Settings::read(config, &self.allowed).map_err(error::invalid)?;
-        Ok(Box::new(task::HttpTask::new(settings)?))
+        Ok(Box::new(task::HttpTask::new(self.settings(config)?)?))
     }
 }

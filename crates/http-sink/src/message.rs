@@ -11,6 +11,7 @@ use bytes::Bytes;
 use highwater_cdc::decode::{ChangeEvent, Operation, hw_header};
 use highwater_connector::{DataError, Hw, LogRecord, SchemaAndValue, SinkRecord, Value, text};
 use highwater_data::JsonConverter;
+use reqwest::Url;
 use ring::digest;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -30,8 +31,18 @@ pub(crate) struct Message {
     /// partition.
     pub(crate) order_key: Option<u64>,
     pub(crate) json: Bytes,
+    pub(crate) route: Route,
     /// The original record, kept for the dead-letter topic.
     pub(crate) record: LogRecord,
+}
+
+/// The parts of a request, other than its body, that depend on the record.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    pub(crate) is_delete: bool,
+    /// The URL, if it is not the configured one.
+    pub(crate) url: Option<Url>,
+    pub(crate) headers: Vec<(&'static str, String)>,
 }
 
 impl Message {
@@ -56,7 +67,7 @@ impl Message {
         let hw = hw_header(&original.headers);
         let id = record_id(original, hw.as_ref(), topic_id);
         let mut json = part(stored[1], &record.value)?;
-        if body != Body::Value {
+        if matches!(body, Body::Record | Body::Batch) {
             let LogRecord { from, offset, timestamp, .. } = original;
             let (topic, partition) = (json!(*record.topic), from.partition);
             let headers = headers(record, is_raw)?;
@@ -68,7 +79,15 @@ impl Message {
             json = [head.as_bytes(), &key, br#","value":"#, &json, b"}"].concat().into();
         }
         let order_key = order_key(original, hw.as_ref(), stored);
-        Ok(Self { id, order_key, json, record: detached(original) })
+        Ok(Self { id, order_key, json, route: Route::default(), record: detached(original) })
+    }
+
+    /// Gives a message that was built from a rewritten record the order and the dead letter of the
+    /// `original`. The id stays, because a hash of a masked key would let the receiver test guesses.
+    pub(crate) fn stand_for(&mut self, original: &LogRecord) {
+        let stored = [&original.key, &original.value].map(|part| payload(part.as_deref()?));
+        self.order_key = order_key(original, hw_header(&original.headers).as_ref(), stored);
+        self.record = detached(original);
     }
 
     /// Returns the bytes that the message holds in memory, apart from a fixed overhead.
@@ -86,7 +105,7 @@ pub(crate) fn is_json(record: &LogRecord) -> bool {
 
 /// Returns `bytes` as text if they are a JSON object, and otherwise `None`. If the object is Kafka
 /// Connect's `{"schema": …, "payload": …}` wrapper, returns only the payload.
-fn payload(bytes: &[u8]) -> Option<&str> {
+pub(crate) fn payload(bytes: &[u8]) -> Option<&str> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct WithSchema<'a> {

@@ -30,6 +30,8 @@ pub(crate) type Batch = Vec<Arc<Message>>;
 struct Entry {
     message: Arc<Message>,
     is_taken: bool,
+    /// The largest batch in which the message may be sent.
+    max_batch: usize,
 }
 
 struct Partition {
@@ -64,10 +66,16 @@ impl Queue {
         self.len >= capacity.clamp(CAPACITY.0, CAPACITY.1) || self.bytes >= MAX_BYTES
     }
 
-    pub(crate) fn push(&mut self, message: Message) {
+    pub(crate) fn push(&mut self, mut message: Message) {
+        // One request at a time promises the partition's order, also while a retry waits.
+        message.order_key = message.order_key.filter(|_| self.limits.requests > 1);
         (self.len, self.bytes) = (self.len + 1, self.bytes + message.size());
         let name = message.record.from.clone();
-        let entry = Entry { message: Arc::new(message), is_taken: false };
+        let entry = Entry {
+            message: Arc::new(message),
+            is_taken: false,
+            max_batch: self.limits.batch_records,
+        };
         match self.partitions.iter_mut().find(|partition| partition.name == name) {
             Some(partition) => partition.entries.push_back(entry),
             None => self.partitions.push_back(Partition {
@@ -105,6 +113,16 @@ impl Queue {
         });
     }
 
+    /// Returns a failed batch to the queue, to be sent in batches of half its size.
+    pub(crate) fn split(&mut self, batch: &[Arc<Message>]) {
+        let mut messages = batch.iter().peekable();
+        for entry in self.partitions.iter_mut().flat_map(|partition| &mut partition.entries) {
+            if messages.next_if(|message| Arc::ptr_eq(message, &entry.message)).is_some() {
+                (entry.is_taken, entry.max_batch) = (false, batch.len().div_ceil(2));
+            }
+        }
+    }
+
     /// Returns the offsets that are safe to commit. For each partition, this is the offset of its
     /// first undelivered message, or its offset in `accepted` if that is lower.
     pub(crate) fn durable(&self, accepted: &SinkOffsets) -> SinkOffsets {
@@ -138,7 +156,8 @@ impl Partition {
     fn take(&mut self, limits: Limits) -> Batch {
         // Each message adds a comma or the closing bracket to the opening bracket.
         let (mut batch, mut bytes, mut busy_keys) = (Batch::new(), 1, HashSet::new());
-        for Entry { message, is_taken } in &mut self.entries {
+        let mut max_records = usize::MAX;
+        for Entry { message, is_taken, max_batch } in &mut self.entries {
             let is_free = match message.order_key {
                 Some(key) => !*is_taken && !busy_keys.contains(&key),
                 None => !*is_taken && busy_keys.is_empty(),
@@ -149,7 +168,8 @@ impl Partition {
                 continue;
             }
             bytes += message.json.len() + 1;
-            let fits = batch.len() < limits.batch_records && bytes <= limits.batch_bytes;
+            max_records = max_records.min(*max_batch);
+            let fits = batch.len() < max_records && bytes <= limits.batch_bytes;
             let is_held = self.is_draining && message.record.offset > self.highest_taken;
             if is_held || !fits && !batch.is_empty() {
                 break;

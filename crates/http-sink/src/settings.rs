@@ -3,15 +3,18 @@
 
 use std::time::Duration;
 
+use highwater_cdc::rules::{Masks, Rules};
 use highwater_connector::Importance::{High, Low, Medium};
-use highwater_connector::KeyType::{Choice, Int, List, Password, String as Text};
-use highwater_connector::{Config, ConfigKey, Problem, keys};
+use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String as Text};
+use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys};
 use highwater_net::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use highwater_net::tls::{ClientConfig, ClientTls, Pem, PemPlace, Verification, rustls};
 use highwater_net::{Backoff, Jitter};
-use reqwest::Url;
+use reqwest::{Method, Url};
+use serde_json::Value;
 
 use crate::allowed_urls::{AllowedUrls, has_login, http_url};
+use crate::path::PathTemplate;
 use crate::queue::Limits;
 use crate::response::{StatusRules, Statuses};
 use crate::signature::Signer;
@@ -19,6 +22,13 @@ use crate::signature::Signer;
 pub(crate) const URL: &str = "http.url";
 pub(crate) const SECRETS: &str = "http.signing.secrets";
 const HEADERS: &str = "http.headers.";
+pub(crate) const PATH: &str = "http.url.path";
+const METHOD: &str = "http.method";
+const DELETE_METHOD: &str = "http.delete.method";
+pub(crate) const RULES: &str = "http.rules";
+pub(crate) const MASKS: &str = "http.masks";
+const TYPED_VALUES: &str = "http.typed.values";
+const MAX_ATTEMPTS: &str = "http.retry.max.attempts";
 const BODY: &str = "http.body";
 const BATCH_RECORDS: &str = "http.batch.max.records";
 const BATCH_BYTES: &str = "http.batch.max.bytes";
@@ -34,24 +44,38 @@ const TLS_CERTIFICATE: &str = "http.tls.certificate";
 const TLS_KEY: &str = "http.tls.key";
 
 pub(crate) const KEYS: &[ConfigKey] = &keys! {
-    /// URL that receives the POST requests. It must match a prefix in the server setting
+    /// URL that receives the requests. It must match a prefix in the server setting
     /// `worker.allowed_urls`. A user and password in the URL are sent as basic authentication.
     URL: Text, None, High;
+    /// Path that is appended to `http.url` for each record, such as `/{table}/{key}`. The placeholders
+    /// are `{topic}`, `{schema}`, `{table}`, `{key}` and `{key.COLUMN}`. It cannot be used with batches.
+    PATH: Text, Some(""), Medium;
+    /// HTTP method of the requests.
+    METHOD: Choice(&["POST", "PUT", "PATCH"]), Some("POST"), Medium;
+    /// HTTP method for a deleted row. `auto` is DELETE with `http.body=row` or a key in
+    /// `http.url.path`, and otherwise `http.method`.
+    DELETE_METHOD: Choice(&["auto", "DELETE", "POST", "PUT", "PATCH"]), Some("auto"), Low;
+    /// JSON list of rules that select the changes to send, in the form of a data stream's `rules`.
+    RULES: Text, Some(""), Medium;
+    /// JSON list of columns whose values are hidden, in the form of a data stream's `masks`.
+    MASKS: Text, Some(""), Medium;
+    /// Whether JSON columns are sent as JSON, arrays as arrays, and times in RFC 3339.
+    TYPED_VALUES: Boolean, Some("false"), Medium;
     /// Up to 4 Standard Webhooks secrets (`whsec_…`), separated by commas or white space. Each one
     /// signs every request. Empty: requests are not signed.
     SECRETS: Password, Some(""), High;
     /// Value of an extra request header, such as `http.headers.Authorization`.
     "http.headers.<name>": Password, None, Medium;
     /// Content of the request body. `record` sends a JSON object with the record's id, topic
-    /// position, key, value and headers. `value` sends only the value, and cannot be used with
-    /// batches.
-    BODY: Choice(&["record", "value"]), Some("record"), Medium;
+    /// position, key, value and headers. `value` sends only the value, and `row` only a changed row's
+    /// columns. Batches require `record`.
+    BODY: Choice(&["record", "value", "row"]), Some("record"), Medium;
     /// Maximum number of records in a request. If the maximum is above 1, every request body is a
     /// JSON array.
     BATCH_RECORDS: Int { min: 1, max: 10_000 }, Some("1"), Medium;
     /// Maximum size of a batch's body, in bytes. A larger record is sent alone.
     BATCH_BYTES: Int { min: 1, max: 16 << 20 }, Some("1048576"), Low;
-    /// Maximum number of concurrent requests of one task, including those that wait for a retry.
+    /// Maximum number of concurrent requests of one task. Retries use at most half of them.
     /// With 1, records arrive in partition order.
     REQUESTS: Int { min: 1, max: 64 }, Some("8"), Medium;
     /// Timeout from the start of a request, including the connection, to the response's headers.
@@ -61,6 +85,9 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     FIRST_BACKOFF: Int { min: 1, max: 3_600_000 }, Some("500"), Low;
     /// Upper limit of the delay between retries, unless `Retry-After` asks for more.
     MAX_BACKOFF: Int { min: 1, max: 3_600_000 }, Some("60000"), Low;
+    /// Number of failed attempts after which a record becomes a dead letter. Attempts do not count
+    /// while the receiver accepts nothing. Requires a dead-letter topic. 0: no limit.
+    MAX_ATTEMPTS: Int { min: 0, max: 1_000_000 }, Some("0"), Medium;
     /// HTTP statuses after which a request is retried. Retries continue until
     /// `errors.retry.timeout` expires.
     RETRIED: List, Some("408,409,425,429,500-599"), Low;
@@ -101,6 +128,7 @@ const RESERVED_HEADERS: [&str; 14] = [
 /// The form of a request's body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Body {
+    Row,
     Value,
     Record,
     Batch,
@@ -111,6 +139,14 @@ pub(crate) struct Settings {
     pub(crate) url: Url,
     /// The URL's scheme, host and port. Logs and error messages show only these parts of the URL.
     pub(crate) origin: String,
+    pub(crate) allowed: AllowedUrls,
+    pub(crate) path: Option<PathTemplate>,
+    method: Method,
+    delete_method: Option<Method>,
+    pub(crate) rules: Rules,
+    pub(crate) masks: Masks,
+    pub(crate) typed_values: bool,
+    pub(crate) max_attempts: Option<u64>,
     pub(crate) headers: HeaderMap,
     pub(crate) signer: Signer,
     pub(crate) tls: ClientConfig,
@@ -130,14 +166,39 @@ impl Settings {
         let statuses = |key| Statuses::parse(&config.list(key)).map_err(|it| Problem::new(key, it));
         let body = match (config.text(BODY), count(BATCH_RECORDS)) {
             ("value", 1) => Body::Value,
-            ("value", _) => {
+            ("row", 1) => Body::Row,
+            ("value" | "row", _) => {
                 let why = "must be record for batches, because each record needs its id";
                 return Err(Problem::new(BODY, why));
             }
             (_, 1) => Body::Record,
             _ => Body::Batch,
         };
+        let path = config.given(PATH).map(PathTemplate::parse).transpose();
+        let path = path.map_err(|why| Problem::new(PATH, why))?;
+        let method = |key| config.given(key).filter(|name| *name != "auto")?.parse::<Method>().ok();
+        if body == Body::Batch && (path.is_some() || method(DELETE_METHOD).is_some()) {
+            let key = if path.is_some() { PATH } else { DELETE_METHOD };
+            return Err(Problem::new(key, "cannot be used with batches"));
+        }
+        let max_attempts = u64::try_from(config.int(MAX_ATTEMPTS)).ok().filter(|limit| *limit > 0);
+        if max_attempts.is_some() && count(REQUESTS) == 1 {
+            let why = format!(
+                "requires {REQUESTS} above 1, because attempts count only while other records succeed"
+            );
+            return Err(Problem::new(MAX_ATTEMPTS, why));
+        }
         Ok(Self {
+            allowed: allowed.clone(),
+            path,
+            method: method(METHOD).unwrap_or(Method::POST),
+            delete_method: method(DELETE_METHOD),
+            rules: Rules::from_json(&json_list(config, RULES)?)
+                .map_err(|why| invalid(RULES, why))?,
+            masks: Masks::from_json(&json_list(config, MASKS)?)
+                .map_err(|why| invalid(MASKS, why))?,
+            typed_values: config.flag(TYPED_VALUES),
+            max_attempts,
             origin: url.origin().ascii_serialization(),
             headers: headers(config, &url)?,
             signer: Signer::parse(config.text(SECRETS)).map_err(|it| Problem::new(SECRETS, it))?,
@@ -156,6 +217,73 @@ impl Settings {
             max_rejections: config.int(MAX_REJECTIONS).try_into().unwrap_or(u64::MAX),
         })
     }
+
+    /// Returns the settings that cannot work with the worker's.
+    pub(crate) fn conflicts(&self, worker: WorkerOptions) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if self.max_attempts.is_some() && !worker.keeps_dead_letters {
+            let why = "requires errors.tolerance=all and errors.deadletterqueue.topic.name";
+            problems.push(Problem::new(MAX_ATTEMPTS, why));
+        }
+        let reads_stored = self.setting_that_needs_changes().or(self.path.as_ref().map(|_| PATH));
+        if let Some(key) = reads_stored.filter(|_| worker.has_transforms) {
+            let why =
+                "cannot be combined with transforms, because it uses the record as it is stored";
+            problems.push(Problem::new(key, why));
+        }
+        problems
+    }
+
+    pub(crate) fn method(&self, is_delete: bool) -> Method {
+        match &self.delete_method {
+            Some(method) if is_delete => method.clone(),
+            None if is_delete && self.is_per_row() => Method::DELETE,
+            _ => self.method.clone(),
+        }
+    }
+
+    pub(crate) fn has_key_in_path(&self) -> bool {
+        self.path.as_ref().is_some_and(PathTemplate::uses_key)
+    }
+
+    /// Returns true if each request stands for one row.
+    pub(crate) fn is_per_row(&self) -> bool {
+        self.body == Body::Row || self.has_key_in_path()
+    }
+
+    pub(crate) fn rewrites(&self) -> bool {
+        self.typed_values || !self.masks.is_empty()
+    }
+
+    pub(crate) fn needs_descriptions(&self) -> bool {
+        self.rewrites() || !self.rules.is_empty()
+    }
+
+    /// Returns true if a request depends on a change's table, operation or columns.
+    pub(crate) fn reads_changes(&self) -> bool {
+        self.needs_descriptions()
+            || self.body == Body::Row
+            || self.path.is_some()
+            || self.delete_method.is_some()
+    }
+
+    /// Returns a setting under which only database changes can be sent.
+    pub(crate) fn setting_that_needs_changes(&self) -> Option<&'static str> {
+        let used = [
+            (MASKS, !self.masks.is_empty()),
+            (TYPED_VALUES, self.typed_values),
+            (BODY, self.body == Body::Row),
+        ];
+        used.into_iter().find_map(|(key, is_used)| is_used.then_some(key))
+    }
+}
+
+pub(crate) fn json_list(config: &Config, key: &str) -> Result<Value, Problem> {
+    serde_json::from_str(config.given(key).unwrap_or("[]")).map_err(|why| invalid(key, why))
+}
+
+fn invalid(key: &str, why: impl std::fmt::Display) -> Problem {
+    Problem::new(key, format!("is invalid: {why}"))
 }
 
 fn headers(config: &Config, url: &Url) -> Result<HeaderMap, Problem> {

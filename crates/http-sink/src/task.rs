@@ -3,22 +3,19 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_connector::text::row_data;
 use highwater_connector::{
-    ConnectorError, Fact, LogRecord, Problem, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    ConnectorError, Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
     SinkRecord, SinkTask, TopicPartition,
 };
-use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
+use crate::encode::{EncodeError, Encoder};
 use crate::engine::{Engine, State};
 use crate::error;
-use crate::message::{self, Message};
 use crate::settings::Settings;
 
 /// The time that requests in flight get to finish when the task stops or loses partitions.
@@ -26,32 +23,17 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct HttpTask {
     client: Arc<Client>,
-    converter: JsonConverter,
+    encoder: Encoder,
     topic_ids: HashMap<Arc<str>, String>,
-    /// Whether the worker has called `reads_raw`, which it does only if the connector has no
-    /// transforms.
-    ///
-    /// A record's stored bytes are sent only if this flag is set. `SinkRecord::is_raw` alone is not
-    /// enough: it is also true for a record that a transform has emptied, whose original content
-    /// must not be sent.
-    gets_raw: AtomicBool,
     /// The delivery engine. `None` before `start` and after `stop`.
     engine: Option<Arc<Engine>>,
 }
 
 impl HttpTask {
     pub(crate) fn new(settings: Settings) -> Result<Self, ConnectorError> {
-        let options = JsonOptions {
-            schemas_enable: false,
-            decimal_format: DecimalFormat::Numeric,
-            replace_null_with_default: false,
-            ..JsonOptions::default()
-        };
-        let converter = JsonConverter::new(options)
-            .map_err(|why| error::invalid(Problem::new("value.converter", why.to_string())))?;
         let client = Arc::new(Client::new(settings).map_err(error::invalid)?);
-        let (topic_ids, gets_raw) = Default::default();
-        Ok(Self { client, converter, topic_ids, gets_raw, engine: None })
+        let encoder = Encoder::new(Arc::clone(&client.settings))?;
+        Ok(Self { client, encoder, topic_ids: HashMap::new(), engine: None })
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -103,13 +85,15 @@ impl SinkTask for HttpTask {
         for topic in topics {
             let id = engine.context.topic_id(topic).await?;
             self.topic_ids.insert(Arc::clone(topic), id.unwrap_or_default());
+            if let Some(topics) = engine.context.side_topics() {
+                self.encoder.open(topic, topics).await?;
+            }
         }
         Ok(())
     }
 
     fn reads_raw(&self, record: &LogRecord) -> bool {
-        self.gets_raw.store(true, Ordering::Relaxed);
-        message::is_json(record)
+        self.encoder.reads_raw(record)
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<usize, ConnectorError> {
@@ -121,18 +105,19 @@ impl SinkTask for HttpTask {
             }
             let topic_id =
                 self.topic_ids.get(&record.original.from.topic).map_or("", String::as_str);
-            let is_raw = record.is_raw() && self.gets_raw.load(Ordering::Relaxed);
-            let body = self.client.settings.body;
-            match Message::new((record, is_raw), topic_id, body, &self.converter) {
-                Ok(message) => engine.state().queue.push(message),
-                Err(why) => {
-                    let why = format!("cannot be written as JSON: {}", row_data(why));
-                    if let Err(error) = engine.report(record, &why).await {
-                        // Unlike an error from `put`, this lets the requests in flight finish.
-                        engine.state().failure.get_or_insert(error);
-                        break;
+            let queued =
+                match self.encoder.encode(record, topic_id, engine.context.side_topics()).await {
+                    Ok(messages) => {
+                        messages.into_iter().for_each(|message| engine.state().queue.push(message));
+                        Ok(())
                     }
-                }
+                    Err(EncodeError::BadRecord(why)) => engine.report(record, &why).await,
+                    Err(EncodeError::Log(error)) => Err(error),
+                };
+            if let Err(error) = queued {
+                // Unlike an error from `put`, this lets the requests in flight finish.
+                engine.state().failure.get_or_insert(error);
+                break;
             }
             accepted += 1;
         }
@@ -170,12 +155,8 @@ impl SinkTask for HttpTask {
     async fn drain(&mut self, partitions: &[TopicPartition]) {
         self.change(|state| state.queue.drain(partitions));
         let Some(engine) = &self.engine else { return };
-        let is_sending = || {
-            let state = engine.state();
-            state.deliveries.values().any(|it| !it.is_waiting && partitions.contains(&it.partition))
-        };
         let deadline = Instant::now() + DRAIN_TIMEOUT;
-        while is_sending() && Instant::now() < deadline {
+        while engine.state().is_sending(partitions) && Instant::now() < deadline {
             sleep(Duration::from_millis(10)).await;
         }
     }
@@ -205,11 +186,14 @@ impl SinkTask for HttpTask {
     fn facts(&self) -> Vec<Fact> {
         let Some(engine) = &self.engine else { return Vec::new() };
         let state = engine.state();
-        vec![
+        let mut facts = vec![
             ("delivered", state.delivered.to_string()),
             ("rejected", state.rejected.to_string()),
             ("retries", state.retries.to_string()),
             ("waiting", state.queue.len().to_string()),
-        ]
+        ];
+        let warnings = self.encoder.warnings();
+        facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        facts
     }
 }

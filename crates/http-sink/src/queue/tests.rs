@@ -13,12 +13,12 @@ enum Step {
         bytes: usize,
     },
     Take,
-    /// Marks the first messages of an in-flight batch as delivered, as happens when a batch is
-    /// split.
+    /// Marks the first messages of an in-flight batch as delivered.
     Complete {
         batch: usize,
         count: usize,
     },
+    Split(usize),
     Drain(i32),
     Close(i32),
 }
@@ -29,6 +29,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(partition, key, bytes)| Step::Push { partition, key, bytes }),
         10 => Just(Step::Take),
         6 => (0..8_usize, 1..4_usize).prop_map(|(batch, count)| Step::Complete { batch, count }),
+        2 => (0..8_usize).prop_map(Step::Split),
         1 => prop_oneof![(0..2).prop_map(Step::Drain), (0..2).prop_map(Step::Close)],
     ]
 }
@@ -40,7 +41,13 @@ fn name(partition: i32) -> TopicPartition {
 fn message(partition: i32, offset: i64, order_key: Option<u64>, bytes: usize) -> Message {
     let (from, headers) = (name(partition), Vec::new());
     let record = LogRecord { from, offset, timestamp: 0, key: None, value: None, headers };
-    Message { id: String::new(), order_key, json: vec![0; bytes].into(), record }
+    Message {
+        id: String::new(),
+        order_key,
+        json: vec![0; bytes].into(),
+        route: Default::default(),
+        record,
+    }
 }
 
 /// An undelivered message in the test's reference model of the queue. Its offset is unique across
@@ -76,7 +83,7 @@ impl Model {
         let (highest, is_draining) = self.partitions[message.partition as usize].unwrap();
         let mut earlier = self.pending.iter().filter(|it| it.must_precede(message));
         !self.taken.contains(&message.offset)
-            && (!is_draining || message.offset < highest)
+            && (!is_draining || message.offset <= highest)
             && earlier.all(|it| after.contains(&it.offset))
     }
 
@@ -116,6 +123,13 @@ impl Model {
                 self.pending.retain(|it| done.iter().all(|done| done.record.offset != it.offset));
                 self.in_flight.retain(|batch| !batch.is_empty());
             }
+            Step::Split(index) if index < self.in_flight.len() => {
+                let batch = self.in_flight.remove(index);
+                queue.split(&batch);
+                self.taken
+                    .retain(|offset| batch.iter().all(|split| split.record.offset != *offset));
+            }
+            Step::Split(_) => {}
             Step::Drain(partition) => {
                 queue.drain(&[name(partition)]);
                 self.partitions[partition as usize].iter_mut().for_each(|it| it.1 = true);

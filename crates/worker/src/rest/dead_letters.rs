@@ -143,5 +143,7 @@ async fn resolve(
         result["id"] = id.to_string().into();
         result
     });
-    Ok(Json(json!({ "note": note, "results": results.collect::<Value>() })))
+    let remaining: Value =
+        ids.iter().filter(|id| !outcomes.contains_key(id)).map(LetterId::to_string).collect();
+    Ok(Json(json!({ "note": note, "remaining": remaining, "results": results.collect::<Value>() })))
 }

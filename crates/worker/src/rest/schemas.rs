@@ -55,7 +55,7 @@ fn dead_letters() -> Value {
     json!({
         "DeadLetters": object(page, &[]),
         "DeadLetterIds": object(json!({ "ids": list(text()) }), &[]),
-        "DeadLetterResults": object(json!({ "note": text_or_null(), "results": list(result) }), &[]),
+        "DeadLetterResults": object(json!({ "note": text_or_null(), "remaining": list(text()), "results": list(result) }), &[]),
     })
 }
 

@@ -1,0 +1,214 @@
+//! Turns a record into the messages that the receiver gets. Tasks and replays share it, so that both
+//! apply the same rules and masks.
+//!
+//! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
+//! the requests that stand for one row.
+
+mod rewrite;
+mod row;
+mod schemas;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::rules::{Aliases, RowFormat};
+use highwater_connector::text::row_data;
+use highwater_connector::{ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, name_parts};
+use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
+
+use crate::error;
+use crate::message::{self, Message, Route, hashed, payload};
+use crate::path::PathValues;
+use crate::settings::{Body, PATH, RULES, Settings};
+use schemas::Schemas;
+
+const MAX_WARNINGS: usize = 20;
+
+pub(crate) enum EncodeError {
+    /// The record cannot be sent. The text continues a sentence about the record.
+    BadRecord(String),
+    /// The schema topic cannot be read.
+    Log(ConnectorError),
+}
+
+pub(crate) struct Encoder {
+    settings: Arc<Settings>,
+    converter: JsonConverter,
+    schemas: Schemas,
+    /// For each table whose latest update or delete a rule could not decide, the warning.
+    undecided: BTreeMap<String, String>,
+    /// Whether the worker has called `reads_raw`, which it does only if the connector has no
+    /// transforms.
+    ///
+    /// A record's stored bytes are sent only if this flag is set. `SinkRecord::is_raw` alone is not
+    /// enough: it is also true for a record that a transform has emptied, whose original content
+    /// must not be sent.
+    gets_raw: AtomicBool,
+}
+
+fn decode(LogRecord { offset, key, value, headers, .. }: &LogRecord) -> Option<ChangeEvent<'_>> {
+    let value = value.as_deref().map(|value| payload(value).map_or(value, str::as_bytes));
+    ChangeEvent::decode(*offset, key.as_deref(), value, headers).ok()
+}
+
+fn key_image(key: Option<&[u8]>) -> Option<Image<'_>> {
+    key.and_then(key_columns).and_then(Image::parse)
+}
+
+impl Encoder {
+    pub(crate) fn new(settings: Arc<Settings>) -> Result<Self, ConnectorError> {
+        let options = JsonOptions {
+            schemas_enable: false,
+            decimal_format: DecimalFormat::Numeric,
+            replace_null_with_default: false,
+            ..JsonOptions::default()
+        };
+        let converter = JsonConverter::new(options)
+            .map_err(|why| error::invalid(Problem::new("value.converter", why.to_string())))?;
+        let (schemas, (undecided, gets_raw)) =
+            (Schemas::new(Arc::clone(&settings)), Default::default());
+        Ok(Self { settings, converter, schemas, undecided, gets_raw })
+    }
+
+    pub(crate) fn reads_raw(&self, record: &LogRecord) -> bool {
+        self.gets_raw.store(true, Ordering::Relaxed);
+        message::is_json(record)
+    }
+
+    /// Reads the descriptions of a topic's tables, so that warnings appear before the first record.
+    pub(crate) async fn open(
+        &mut self,
+        topic: &str,
+        topics: &dyn SideTopics,
+    ) -> Result<(), ConnectorError> {
+        self.schemas.open(topic, topics).await
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<&str> {
+        let all = self.schemas.warnings.iter().chain(self.undecided.values());
+        all.take(MAX_WARNINGS).map(String::as_str).collect()
+    }
+
+    /// Returns a record's messages: none if it is excluded, and two if a row moves to another key.
+    pub(crate) async fn encode(
+        &mut self,
+        record: &SinkRecord,
+        topic_id: &str,
+        topics: Option<&dyn SideTopics>,
+    ) -> Result<Vec<Message>, EncodeError> {
+        let original = &record.original;
+        let Some(change) = self.settings.reads_changes().then(|| decode(original)).flatten() else {
+            return Ok(vec![self.of_other(record, topic_id).map_err(EncodeError::BadRecord)?]);
+        };
+        let aliases = match topics {
+            Some(topics) => self
+                .schemas
+                .aliases(&original.from.topic, &change, topics)
+                .await
+                .map_err(EncodeError::Log)?,
+            None => None,
+        };
+        let aliases = aliases.as_deref();
+        self.note_undecided(&change, aliases);
+        if !self.settings.rules.show(&change, aliases) {
+            return Ok(Vec::new());
+        }
+        self.of_change(record, topic_id, &change, aliases).map_err(EncodeError::BadRecord)
+    }
+
+    fn note_undecided(&mut self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) {
+        if let (Operation::Update | Operation::Delete, Some(table), Some(aliases)) =
+            (change.operation, &change.table, aliases)
+        {
+            match self.settings.rules.undecided(change, aliases) {
+                Some(warning) => self.undecided.insert(table.clone(), warning.what),
+                None => self.undecided.remove(table),
+            };
+        }
+    }
+
+    fn message(&self, record: &SinkRecord, topic_id: &str) -> Result<Message, String> {
+        let is_raw = record.is_raw() && self.gets_raw.load(Ordering::Relaxed);
+        Message::new((record, is_raw), topic_id, self.settings.body, &self.converter)
+            .map_err(|why| format!("cannot be written as JSON: {}", row_data(why)))
+    }
+
+    /// Encodes a record without regard to tables and operations.
+    fn of_other(&self, record: &SinkRecord, topic_id: &str) -> Result<Message, String> {
+        let rules = (!self.settings.rules.is_empty()).then_some(RULES);
+        if let Some(setting) = self.settings.setting_that_needs_changes().or(rules) {
+            return Err(format!("is not a database change in JSON, which {setting} requires"));
+        }
+        let route = self.route(&record.original, None, record.original.value.is_none())?;
+        Ok(Message { route, ..self.message(record, topic_id)? })
+    }
+
+    fn of_change(
+        &self,
+        record: &SinkRecord,
+        topic_id: &str,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Result<Vec<Message>, String> {
+        let (settings, original, table) =
+            (&*self.settings, &record.original, change.qualified_table());
+        let format = RowFormat {
+            masks: &settings.masks,
+            typed_values: settings.typed_values,
+            table,
+            aliases,
+        };
+        if settings.rewrites() && aliases.is_none() && change.table_key().is_some() {
+            return Err("has no table description, which masks and typed values require".to_owned());
+        }
+        let parts = row::parts(change, settings)?;
+        let is_hidden = |column: &str| settings.masks.find(table, aliases, column).is_some();
+        if let Some((path, key)) = settings.path.as_ref().zip(key_image(change.key))
+            && key.0.iter().any(|(column, _)| path.uses_column(column) && is_hidden(column))
+        {
+            return Err(format!("has a masked key column, which cannot identify a row in {PATH}"));
+        }
+        let messages = parts.into_iter().map(|part| {
+            let rewritten = (settings.rewrites() || part.old_key.is_some()).then(|| {
+                let key = part.old_key.as_ref().map(String::as_bytes).or(change.key);
+                rewrite::record(original, key, change, format).map(SinkRecord::raw)
+            });
+            let rewritten = rewritten.transpose()?;
+            let shown = rewritten.as_ref().unwrap_or(record);
+            let mut message = self.message(shown, topic_id)?;
+            message.route = self.route(&shown.original, table, part.is_delete())?;
+            if rewritten.is_some() {
+                message.stand_for(original);
+            }
+            if settings.body == Body::Row {
+                message.json = part.body(change, format)?.into();
+                message.route.headers = part.headers(change);
+                if part.old_key.is_some() {
+                    // A mask can make the old key equal to the new one.
+                    message.id = hashed("msg", [message.id.as_bytes()]);
+                }
+            }
+            Ok(message)
+        });
+        messages.collect()
+    }
+
+    fn route(
+        &self,
+        record: &LogRecord,
+        table: Option<&str>,
+        is_delete: bool,
+    ) -> Result<Route, String> {
+        let url = self.settings.path.as_ref().map(|path| {
+            let (table, key) =
+                (table.map(name_parts).unwrap_or_default(), key_image(record.key.as_deref()));
+            let url = path
+                .url(&self.settings.url, &PathValues { topic: &record.from.topic, table, key })?;
+            let outside = |_| "has a path that could lead outside worker.allowed_urls".to_owned();
+            self.settings.allowed.check(&url).map(|()| url).map_err(outside)
+        });
+        Ok(Route { is_delete, url: url.transpose()?, headers: Vec::new() })
+    }
+}

@@ -1,0 +1,90 @@
+//! Decides which requests a change becomes if each request stands for one row. No I/O.
+
+use highwater_cdc::decode::{ChangeEvent, Image, Operation};
+use highwater_cdc::rules::RowFormat;
+use serde_json::value::RawValue;
+
+use super::key_image;
+use super::rewrite::object;
+use crate::path::encoded;
+use crate::settings::{RULES, Settings};
+
+/// One request of a change.
+pub(super) struct Part {
+    operation: Operation,
+    /// The key that a row has left, if this request deletes the row there.
+    pub(super) old_key: Option<String>,
+}
+
+pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec<Part>, String> {
+    let whole = |operation| Part { operation, old_key: None };
+    let is_per_row = settings.is_per_row();
+    Ok(match change.operation {
+        // A tombstone without a table follows the delete of the same row.
+        Operation::Tombstone
+            if change.table.is_none() && (is_per_row || settings.path.is_some()) =>
+        {
+            Vec::new()
+        }
+        operation if !is_per_row => vec![whole(operation)],
+        Operation::Ddl | Operation::SnapshotBegin | Operation::SnapshotEnd => Vec::new(),
+        Operation::Truncate => {
+            return Err(format!(
+                "is a TRUNCATE, which a request for one row cannot express; {RULES} can exclude it"
+            ));
+        }
+        Operation::Gap => {
+            return Err("stands for a row that the source could not deliver".to_owned());
+        }
+        Operation::Update if let old_key @ Some(_) = old_key(change) => {
+            vec![Part { operation: Operation::Delete, old_key }, whole(Operation::Insert)]
+        }
+        operation => vec![whole(operation)],
+    })
+}
+
+/// Returns an update's old key, if it differs from the new one.
+fn old_key(change: &ChangeEvent<'_>) -> Option<String> {
+    let (new, before) = (key_image(change.key)?, Image::parse(change.envelope.before?)?);
+    let old = new.0.iter().map(|(name, _)| Some((&**name, before.value(name)?)));
+    let old = old.collect::<Option<Vec<_>>>()?;
+    old.iter().any(|(name, value)| new.value(name) != Some(value)).then(|| object(old))
+}
+
+impl Part {
+    pub(super) const fn is_delete(&self) -> bool {
+        matches!(self.operation, Operation::Delete | Operation::Tombstone)
+    }
+
+    /// Returns the row, without the placeholders of values that the change lacks.
+    pub(super) fn body(
+        &self,
+        change: &ChangeEvent<'_>,
+        format: RowFormat<'_>,
+    ) -> Result<String, &'static str> {
+        let image = if self.is_delete() { change.envelope.before } else { change.envelope.after };
+        let Image(columns) = image.and_then(Image::parse).ok_or("has no row")?;
+        let columns = columns.iter().map(|(name, json)| (&**name, *json));
+        let row = RawValue::from_string(object(columns.filter(|(name, _)| !change.lacks(name))));
+        Ok(format.write(&row.map_err(|_| "has no row")?))
+    }
+
+    /// Returns the headers with the facts that a plain row lacks.
+    pub(super) fn headers(&self, change: &ChangeEvent<'_>) -> Vec<(&'static str, String)> {
+        let operation = match self.operation {
+            Operation::Insert => "insert",
+            Operation::Update => "update",
+            Operation::SnapshotRow => "read",
+            _ => "delete",
+        };
+        let omitted = change.states.unchanged.iter().chain(&change.states.unavailable);
+        let omitted: Vec<_> = omitted.map(|column| encoded(column)).collect();
+        let mut headers = vec![
+            ("highwater-operation", operation.to_owned()),
+            ("highwater-table", encoded(change.qualified_table().unwrap_or_default())),
+            ("highwater-omitted", omitted.join(",")),
+        ];
+        headers.retain(|(_, value)| !value.is_empty());
+        headers
+    }
+}

@@ -1,0 +1,113 @@
+//! Reads the table descriptions that rules, masks and typed values need.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
+use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
+
+use crate::settings::Settings;
+
+#[derive(PartialEq, Eq, Hash)]
+struct Lookup {
+    topic: Arc<str>,
+    table: TableKey,
+    /// A mark can precede its table's description, so a row must not reuse its failed lookup.
+    is_row: bool,
+}
+
+pub(super) struct Schemas {
+    settings: Arc<Settings>,
+    /// The descriptions of each source, by its topic prefix.
+    lineages: BTreeMap<String, Lineage>,
+    cache: HashMap<Lookup, Option<Arc<Aliases>>>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Returns the topic prefixes that the source of a trail or of a table's topic can have.
+fn prefixes(topic: &str) -> Vec<&str> {
+    topic.match_indices('.').map(|(end, _)| &topic[..end]).chain([topic]).rev().collect()
+}
+
+impl Schemas {
+    pub(super) fn new(settings: Arc<Settings>) -> Self {
+        Self { settings, lineages: BTreeMap::new(), cache: HashMap::new(), warnings: Vec::new() }
+    }
+
+    pub(super) async fn open(
+        &mut self,
+        topic: &str,
+        topics: &dyn SideTopics,
+    ) -> Result<(), ConnectorError> {
+        let prefixes = prefixes(topic);
+        if self.settings.needs_descriptions() && self.lineage(&prefixes).is_none() {
+            self.load(&prefixes, topics).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn aliases(
+        &mut self,
+        topic: &Arc<str>,
+        change: &ChangeEvent<'_>,
+        topics: &dyn SideTopics,
+    ) -> Result<Option<Arc<Aliases>>, ConnectorError> {
+        let Some((name, version)) =
+            version_of(change).filter(|_| self.settings.needs_descriptions())
+        else {
+            return Ok(None);
+        };
+        let table = TableKey { table: name.to_owned(), version };
+        let lookup =
+            Lookup { topic: Arc::clone(topic), table, is_row: change.table_key().is_some() };
+        if let Some(known) = self.cache.get(&lookup) {
+            return Ok(known.clone());
+        }
+        let prefixes = change.server().map_or_else(|| prefixes(topic), |prefix| vec![prefix]);
+        if self
+            .lineage(&prefixes)
+            .is_none_or(|lineage| lineage.description(&lookup.table).is_none())
+        {
+            self.load(&prefixes, topics).await?;
+        }
+        let aliases = self.lineage(&prefixes).and_then(|lineage| match name {
+            TOMBSTONES => Some(lineage.merged_aliases()),
+            _ => lineage.aliases(&lookup.table),
+        });
+        Ok(self.cache.entry(lookup).or_insert(aliases.map(Arc::new)).clone())
+    }
+
+    fn lineage(&self, prefixes: &[&str]) -> Option<&Lineage> {
+        prefixes.iter().find_map(|prefix| self.lineages.get(*prefix))
+    }
+
+    /// Reads the schema topic of the first prefix that has one.
+    async fn load(
+        &mut self,
+        prefixes: &[&str],
+        topics: &dyn SideTopics,
+    ) -> Result<(), ConnectorError> {
+        for prefix in prefixes {
+            let mut lineage = None::<Lineage>;
+            let mut add = |record: OwnRecord| {
+                if let Some(Ok(description)) =
+                    record.value.map(|json| serde_json::from_slice(&json))
+                {
+                    lineage.get_or_insert_default().add(Arc::new(description));
+                }
+            };
+            topics.read(&schema_topic(prefix), &mut add).await?;
+            let Some(lineage) = lineage else { continue };
+            self.lineages.insert((*prefix).to_owned(), lineage);
+            // A new description can give earlier versions another name.
+            self.cache
+                .retain(|lookup, aliases| aliases.is_none() || lookup.table.table == TOMBSTONES);
+            let tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
+            let warnings = rules::warnings(&self.settings.rules, &self.settings.masks, &tables);
+            self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
+            break;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,157 @@
+//! The template of the path that is appended to the URL for each record. No I/O.
+
+use highwater_cdc::decode::Image;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::Url;
+
+/// Everything but the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+const MAX_PATH_BYTES: usize = 4096;
+
+pub(crate) fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+enum Piece {
+    Text(String),
+    Topic,
+    Schema,
+    Table,
+    Key,
+    KeyColumn(String),
+}
+
+/// A path such as `/{table}/{key}`.
+pub(crate) struct PathTemplate(Vec<Piece>);
+
+/// One record's values for the placeholders.
+pub(crate) struct PathValues<'a> {
+    pub(crate) topic: &'a str,
+    /// The parts of the table's qualified name.
+    pub(crate) table: Vec<String>,
+    pub(crate) key: Option<Image<'a>>,
+}
+
+impl PathTemplate {
+    pub(crate) fn parse(template: &str) -> Result<Self, &'static str> {
+        const FORM: &str = "must be a path of letters, digits, -._~:@=,/ and the placeholders \
+                            {topic}, {schema}, {table}, {key} and {key.COLUMN}";
+        let literal = |text: &str| {
+            let is_plain = text
+                .chars()
+                .all(|letter| letter.is_ascii_alphanumeric() || "-._~:@=,/".contains(letter));
+            is_plain.then(|| Piece::Text(text.to_owned())).ok_or(FORM)
+        };
+        if has_dot_segment(template) {
+            return Err("must not have the segments . and ..");
+        }
+        let (mut pieces, mut rest) = (Vec::new(), template.trim_start_matches('/'));
+        while let Some((text, opened)) = rest.split_once('{') {
+            let (name, after) = opened.split_once('}').ok_or(FORM)?;
+            let placeholder = match name {
+                "topic" => Piece::Topic,
+                "schema" => Piece::Schema,
+                "table" => Piece::Table,
+                "key" => Piece::Key,
+                _ => Piece::KeyColumn(name.strip_prefix("key.").ok_or(FORM)?.to_owned()),
+            };
+            pieces.extend([literal(text)?, placeholder]);
+            rest = after;
+        }
+        pieces.push(literal(rest)?);
+        Ok(Self(pieces))
+    }
+
+    pub(crate) fn uses_key(&self) -> bool {
+        self.0.iter().any(|piece| matches!(piece, Piece::Key | Piece::KeyColumn(_)))
+    }
+
+    pub(crate) fn uses_column(&self, key_column: &str) -> bool {
+        self.0.iter().any(|piece| match piece {
+            Piece::KeyColumn(name) => name == key_column,
+            other => matches!(other, Piece::Key),
+        })
+    }
+
+    /// Appends the path to `base`. The error continues a sentence about the record, and quotes no value.
+    pub(crate) fn url(&self, base: &Url, values: &PathValues<'_>) -> Result<Url, String> {
+        let path = self.0.iter().map(|piece| piece.fill(values)).collect::<Option<String>>();
+        let path =
+            path.ok_or("lacks a table or key value for the URL's path, or has an empty one")?;
+        if has_dot_segment(&path) || path.len() > MAX_PATH_BYTES {
+            return Err(format!(
+                "has a path with the segment . or .., or of more than {MAX_PATH_BYTES} bytes"
+            ));
+        }
+        let mut url = base.clone();
+        url.set_path(&format!("{}/{path}", base.path().trim_end_matches('/')));
+        Ok(url)
+    }
+}
+
+fn has_dot_segment(path: &str) -> bool {
+    path.split('/').any(|segment| matches!(segment, "." | ".."))
+}
+
+impl Piece {
+    fn fill(&self, PathValues { topic, table, key }: &PathValues<'_>) -> Option<String> {
+        let value = |json: &str| match serde_json::from_str::<Option<String>>(json) {
+            Ok(text) => text.as_deref().map(encoded),
+            Err(_) => Some(encoded(json)),
+        };
+        let filled = match self {
+            Self::Text(text) => return Some(text.clone()),
+            Self::Topic => encoded(topic),
+            Self::Schema => encoded(table.iter().nth_back(1)?),
+            Self::Table => encoded(table.last()?),
+            Self::Key => {
+                let values = key.as_ref()?.0.iter().map(|(_, json)| value(json));
+                values.collect::<Option<Vec<_>>>()?.join(",")
+            }
+            Self::KeyColumn(name) => value(key.as_ref()?.value(name)?)?,
+        };
+        // An empty key would address the whole collection.
+        (!filled.is_empty()).then_some(filled)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use percent_encoding::percent_decode_str;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn url(template: &PathTemplate, key: &str) -> Option<Url> {
+        let key = serde_json::json!({ "id": key }).to_string();
+        let values = PathValues {
+            topic: "t",
+            table: vec!["a b".into()],
+            key: serde_json::from_str(&key).ok(),
+        };
+        template.url(&Url::parse("http://127.0.0.1/hooks/?a=1").unwrap(), &values).ok()
+    }
+
+    proptest! {
+        #![proptest_config(highwater_testkit::config(500))]
+
+        #[test]
+        fn a_key_is_exactly_one_segment(key in r"\.{0,3}|[./\\%2e?#; \té]{0,6}") {
+            let url = url(&PathTemplate::parse("/{table}/{key}").unwrap(), &key);
+            prop_assert_eq!(url.is_none(), ["", ".", ".."].contains(&&*key));
+            if let Some(url) = url {
+                let segments = url.path_segments().unwrap().map(percent_decode_str);
+                let segments: Vec<_> = segments.map(|text| text.decode_utf8_lossy()).collect();
+                prop_assert_eq!(segments, ["hooks", "a b", &key]);
+                prop_assert_eq!((url.query(), url.fragment()), (Some("a=1"), None));
+            }
+        }
+
+        #[test]
+        fn no_template_leaves_the_base(template in r"(\{key\}|\{key\.id\}|%2e|[{}/.\\é?]){0,6}", key in r"[./]{0,2}") {
+            let url = PathTemplate::parse(&template).ok().and_then(|template| url(&template, &key));
+            prop_assert!(url.is_none_or(|url| url.path().starts_with("/hooks/")));
+        }
+    }
+}
