@@ -8,6 +8,7 @@ mod capture;
 mod completions;
 mod connector;
 mod cutover;
+mod dead_letters;
 mod doctor;
 mod endpoint;
 mod explain;
@@ -27,6 +28,7 @@ mod translation;
 pub(crate) mod usage;
 mod users;
 mod verify;
+mod webhook;
 
 use crate::error::CliError;
 use crate::server::{self, Plugins};
@@ -47,6 +49,8 @@ pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
         Command::Offsets { command } => offsets::run(cli, command).await,
         Command::Snapshot(asked) => snapshot::run(cli, asked).await,
         Command::Stream { command } => stream::run(cli, command).await,
+        Command::Webhook { command } => webhook::run(cli, command).await,
+        Command::DeadLetters { command } => dead_letters::run(cli, command).await,
         Command::Doctor(flags) => doctor::run(cli, flags).await,
         Command::Oracle { command } => oracle::run(cli, command).await,
         Command::Servicenow { command } => servicenow::run(cli.output, command).await,

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::api::Api;
 use super::args::Cli;
-use super::connector::status::stale_summary;
+use super::connector::status::{dead_letter_summary, stale_summary};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain};
 use crate::record_text::printable;
@@ -92,7 +92,7 @@ fn text(url: &str, overview: &Value) -> String {
 }
 
 /// Returns a value on one line, with control characters escaped.
-fn safe(value: &Value) -> String {
+pub(super) fn safe(value: &Value) -> String {
     printable(plain(value).as_bytes())
 }
 
@@ -116,7 +116,8 @@ fn disk(log: &Value) -> String {
 
 /// Formats the problems of a connector, a stream or the log. Returns `None` if there are none.
 ///
-/// Problems are errors, warnings, stale tables, and too much log retained in the source database.
+/// Problems are errors, warnings, stale tables, dead letters, and too much log retained in the
+/// source database.
 fn problem(subject: &str, part: &Value) -> Option<String> {
     let (error, hold) = (&part["error"], &part["hold"]);
     let mut lines = Vec::new();
@@ -135,6 +136,10 @@ fn problem(subject: &str, part: &Value) -> Option<String> {
         lines.extend(error.is_null().then(|| ("do", safe(&hold["do"]))));
     }
     lines.extend(stale_summary(items(&part["stale_tables"])).map(|tables| ("stale", tables)));
+    lines.extend(
+        dead_letter_summary(&part["name"], &part["dead_letters"])
+            .map(|text| ("dead letters", text)),
+    );
     lines.extend(items(&part["warnings"]).iter().map(|warning| ("warning", safe(warning))));
     (!lines.is_empty())
         .then(|| format!("{subject}\n  {}", output::facts(&lines).replace('\n', "\n  ")))

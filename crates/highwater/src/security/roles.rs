@@ -110,6 +110,10 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             let operation = if looks { Operation::Describe } else { Operation::AlterConfigs };
             (operation, Target::Connector((*name).to_owned()))
         }
+        // Dead letters and a webhook's responses can quote any row.
+        ["highwater", "v1", "connectors", _, "dead-letters" | "tasks", ..] => {
+            (Operation::ClusterAction, Target::Server)
+        }
         // A barrier changes no data, but makes the connector query its database.
         ["highwater", "v1", "connectors", name, "barrier"] if *method == Method::POST => {
             (Operation::Alter, Target::Connector((*name).to_owned()))
@@ -254,6 +258,11 @@ mod tests {
         ("POST", "/highwater/v1/connectors/c/snapshots", Admin),
         ("DELETE", "/highwater/v1/connectors/c/snapshots", Admin),
         ("POST", "/highwater/v1/connectors/c/barrier", Operate),
+        ("GET", "/highwater/v1/connectors/c/dead-letters", Admin),
+        ("POST", "/highwater/v1/connectors/c/dead-letters/replay", Admin),
+        ("POST", "/highwater/v1/connectors/c/dead-letters/dismiss", Admin),
+        ("GET", "/highwater/v1/connectors/c/tasks/0/attempts", Admin),
+        ("POST", "/highwater/v1/connectors/c/test", Admin),
         ("GET", "/connectors/c/topics", View),
         ("PUT", "/connectors/c/topics/reset", Operate),
         ("OPTIONS", "/connectors/c/offsets", View),

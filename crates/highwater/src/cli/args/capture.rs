@@ -14,6 +14,7 @@ Examples:
   highwater capture mysql://app@db.example.com/shop?ssl-mode=required
   highwater capture sqlserver://app@db.example.com/Shop?trustServerCertificate=true
   highwater capture oracle://cdc@db.example.com/ORCL --tables shop.orders
+  highwater capture postgres://app@localhost/shop --webhook https://app.example.com/hooks
   highwater capture postgres://app@localhost/shop --print > shop.json
 The password comes from the URL, from PGPASSWORD, MYSQL_PWD, SQLCMDPASSWORD or ORACLE_PASSWORD, from
 ~/.pgpass or ~/.my.cnf, or from a prompt. Other users of the machine can see a password in the URL.";
@@ -37,6 +38,13 @@ pub(crate) struct CaptureArguments {
     /// Any other connector setting. Repeatable.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
+    /// Also send the current rows and all changes to this URL, after a test request. The signing
+    /// secret is WEBHOOK_SECRET, or is generated. --begin now or earliest also applies to a new webhook.
+    #[arg(long, value_name = "URL", conflicts_with = "print")]
+    pub(crate) webhook: Option<String>,
+    /// Any other setting of the webhook, such as http.body=row. Repeatable.
+    #[arg(long, value_name = "KEY=VALUE", requires = "webhook")]
+    pub(crate) webhook_set: Vec<String>,
     /// Print the connector file and do nothing else. The file never contains the password.
     #[arg(long, conflicts_with_all = ["begin", "count"])]
     pub(crate) print: bool,

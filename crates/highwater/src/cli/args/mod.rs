@@ -3,6 +3,7 @@
 
 pub(crate) mod capture;
 pub(crate) mod cutover;
+pub(crate) mod delivery;
 mod login;
 mod offsets;
 pub(crate) mod oracle;
@@ -21,6 +22,7 @@ use crate::output::Output;
 use crate::settings::ServerFlags;
 use capture::CaptureArguments;
 use cutover::CutoverArguments;
+use delivery::{DeadLettersCommand, WebhookCommand};
 use login::LoginArguments;
 pub(crate) use offsets::OffsetsCommand;
 use oracle::OracleCommand;
@@ -143,6 +145,16 @@ pub(crate) enum Command {
     Stream {
         #[command(subcommand)]
         command: StreamCommand,
+    },
+    /// Test a webhook, or show its latest requests.
+    Webhook {
+        #[command(subcommand)]
+        command: WebhookCommand,
+    },
+    /// List, replay or dismiss the records that a sink could not deliver.
+    DeadLetters {
+        #[command(subcommand)]
+        command: DeadLettersCommand,
     },
     /// Manage and read topics, in the server's log or in any Kafka cluster.
     Topic(TopicArguments),

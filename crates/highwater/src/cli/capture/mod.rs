@@ -3,12 +3,15 @@
 
 pub(super) mod follow;
 pub(super) mod plan;
+mod webhook;
 
+use std::collections::HashSet;
 use std::io::IsTerminal as _;
 
 use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::UrlForm;
+use highwater_http_sink::ALLOWED_URLS;
 use serde_json::{Value, json};
 
 use super::api::{Api, is_refused, segment};
@@ -21,8 +24,9 @@ use super::{doctor, stream, users};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
-use crate::settings::ServerFlags;
+use crate::settings::{AllowedEntry, ServerFlags};
 use plan::{PASSWORD, Plan, Request, TABLES, TRAIL};
+use webhook::{Address, Webhook};
 
 /// The text by which a PostgreSQL source's error shows that a statement waited too long for a lock.
 const LOCK_TIMEOUT: &str = "(SQLSTATE 55P03)";
@@ -52,7 +56,12 @@ pub(crate) async fn run(
     if arguments.print {
         return print(&plan);
     }
-    with_server(cli, Some(&arguments.foreground), plugins, async |api, root, is_foreground| {
+    let mut foreground = arguments.foreground.clone();
+    if let Some(url) = &arguments.webhook {
+        let Address { origin, path } = Address::parse(url)?;
+        foreground.also_allowed.push(AllowedEntry { key: ALLOWED_URLS, value: origin + &path });
+    }
+    with_server(cli, Some(&foreground), plugins, async |api, root, is_foreground| {
         capture(cli, arguments, plan, (api, root, is_foreground)).await
     })
     .await
@@ -162,12 +171,16 @@ async fn capture(
              tables only by name, add --set {FOLLOW_IDS_KEY}=false"
         ));
     }
+    let webhook = Webhook::plan(api, arguments, name, trail).await?;
     start(api, name, (&config, plan.key(PASSWORD)), stored.as_ref()).await?;
     if stream.is_none() {
         api.call(Method::POST, &stream::path(name), Some(&json!({ "source": { "trail": trail } })))
             .await?;
     }
-    let text = summary(api, &plan, &config, stored.is_some(), is_foreground).await;
+    let mut text = summary(api, &plan, &config, stored.is_some(), is_foreground).await;
+    if let Some(webhook) = &webhook {
+        text = format!("{}\n{text}", webhook.start(api).await?);
+    }
     match cli.output {
         Output::Text => output::line(&text)?,
         Output::Json => output::note(&text),
@@ -179,7 +192,12 @@ async fn capture(
     if stream.is_none() || arguments.begin.is_some() {
         checkpoint.iter().for_each(|path| drop(std::fs::remove_file(path)));
     }
-    follow::run(api, cli.output, name, arguments, checkpoint.as_deref()).await
+    let webhook_failure =
+        async { Some(follow::supervise(api, &webhook.as_ref()?.name, &mut HashSet::new()).await) };
+    tokio::select! {
+        printed = follow::run(api, cli.output, name, arguments, checkpoint.as_deref()) => printed,
+        Some(error) = webhook_failure => Err(error),
+    }
 }
 
 pub(super) fn existing(answer: Result<Value, CliError>) -> Result<Option<Value>, CliError> {

@@ -90,8 +90,21 @@ fn standing(status: &Value) -> Vec<Fact> {
     }));
     let stale = all.iter().flat_map(|task| output::items(&task["highwater"]["stale_tables"]));
     facts.extend(stale_summary(stale).map(|tables| fact("stale", tables)));
+    let pending = &status["connector"]["highwater"]["dead_letters"];
+    facts.extend(
+        dead_letter_summary(&status["name"], pending).map(|text| fact("dead letters", text)),
+    );
     facts.extend(warnings(status).into_iter().map(|line| fact("warning", line.to_owned())));
     facts
+}
+
+/// Formats the number of a sink's pending dead letters, unless there are none.
+pub(crate) fn dead_letter_summary(name: &Value, pending: &Value) -> Option<String> {
+    let pending = pending.as_str().filter(|count| *count != "0")?;
+    Some(format!(
+        "{pending} pending: highwater dead-letters list {}",
+        output::shell_word(name.as_str()?)
+    ))
 }
 
 /// Formats the names of up to ten stale tables, followed by a count of the remaining ones. Returns

@@ -37,6 +37,9 @@ pub(super) fn register(environment: &mut Environment<'_>) {
     environment.add_filter("pretty", |text: &str| {
         serde_json::from_str::<Json>(text).map_or_else(|_| text.to_owned(), |it| format!("{it:#}"))
     });
+    environment.add_filter("cause", |header: &str| {
+        Some(serde_json::from_str::<Json>(header).ok()?["what"].as_str()?.to_owned())
+    });
     environment.add_filter("change", |text: &str| value(&change(text).unwrap_or_default()));
     environment.add_filter("chart", |points: Vec<Value>| {
         value(&chart(&points.iter().map(number).collect::<Vec<_>>()))

@@ -184,6 +184,7 @@ impl Overview {
             "records": connector.records.map(|it| it.to_string()),
             "skipped": connector.skipped.to_string(),
             "hold": hold,
+            "dead_letters": own["highwater"]["dead_letters"],
             "dead_letter_topic": connector.dead_letter_topic,
         });
         (verdict.state, entry)

@@ -1,0 +1,151 @@
+//! The HTTP sink that `highwater capture --webhook` adds to its source.
+
+use axum::http::{Method, Uri};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use highwater_http_sink::ALLOWED_URLS;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use serde_json::{Value, json};
+
+use super::{RETRY, existing, url_flag, variable};
+use crate::cli::api::{Api, segment};
+use crate::cli::args::Wait;
+use crate::cli::args::capture::CaptureArguments;
+use crate::cli::connector::outcome::failure;
+use crate::cli::connector::{self, configs};
+use crate::cli::webhook::{test, test_failure};
+use crate::error::{CliError, Exit};
+use crate::output::{self, plain, shell_word};
+
+const URL: &str = "http.url";
+const SECRETS: &str = "http.signing.secrets";
+const SECRET_VARIABLE: &str = "WEBHOOK_SECRET";
+
+/// The parts of a webhook's URL that an allow-list compares.
+pub(super) struct Address {
+    pub(super) origin: String,
+    /// It may contain a token, so it is never printed.
+    pub(super) path: String,
+}
+
+impl Address {
+    pub(super) fn parse(url: &str) -> Result<Self, CliError> {
+        let parsed = url.trim().parse::<Uri>().ok().and_then(|uri| {
+            let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
+            let host = uri.authority()?.as_str().rsplit('@').next()?;
+            // An entry of the list can have neither a comma nor an asterisk.
+            let segments = uri.path().split_inclusive('/');
+            let path = segments.take_while(|segment| !segment.contains([',', '*'])).collect();
+            Some(Self { origin: format!("{scheme}://{host}"), path })
+        });
+        parsed.filter(|address| !address.path.contains('{')).ok_or_else(|| {
+            CliError::usage("--webhook must be a URL that begins with https:// or http://, without placeholders")
+                .remedy("correct the URL; give placeholders as --webhook-set 'http.url.path=/{table}/{key}'")
+        })
+    }
+}
+
+/// A sink whose configuration the server has checked.
+pub(super) struct Webhook {
+    pub(super) name: String,
+    origin: String,
+    config: Value,
+    stored: Option<Value>,
+    generated_secret: Option<String>,
+}
+
+fn generate_secret() -> Result<String, CliError> {
+    let mut bytes = [0; 32];
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| std::io::Error::other("no random numbers are available"))?;
+    Ok(format!("whsec_{}", BASE64_STANDARD.encode(bytes)))
+}
+
+impl Webhook {
+    /// Builds and checks the sink, if the arguments ask for one. Creates nothing.
+    pub(super) async fn plan(
+        api: &Api,
+        arguments: &CaptureArguments,
+        source: &str,
+        trail: &Value,
+    ) -> Result<Option<Self>, CliError> {
+        let Some(url) = &arguments.webhook else { return Ok(None) };
+        let (name, Address { origin, .. }) = (format!("{source}-webhook"), Address::parse(url)?);
+        let stored = existing(api.get(&format!("/connectors/{}/config", segment(&name))).await)?;
+        if stored.as_ref().is_some_and(|stored| stored["topics"] != *trail || stored[URL].is_null())
+        {
+            let what =
+                format!("connector {name} already exists, and is not a webhook of this database");
+            return Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
+                .remedy("add --name NAME"));
+        }
+        let begin = arguments.begin.as_deref().filter(|begin| matches!(*begin, "earliest" | "now"));
+        let mut config = stored.clone().unwrap_or_else(|| {
+            json!({ "name": name, "connector.class": "HttpSink", "topics": trail, "begin": begin.unwrap_or("snapshot") })
+        });
+        config[URL] = url.as_str().into();
+        if let Some(secret) = variable(SECRET_VARIABLE) {
+            config[SECRETS] = secret.into();
+        }
+        for pair in &arguments.webhook_set {
+            let (key, value) = pair
+                .split_once('=')
+                .ok_or_else(|| CliError::usage("--webhook-set takes KEY=VALUE"))?;
+            config[key.trim()] = value.into();
+        }
+        let generated_secret = config[SECRETS].is_null().then(generate_secret).transpose()?;
+        if let Some(secret) = &generated_secret {
+            config[SECRETS] = secret.as_str().into();
+        }
+        configs::check(api, &name, &config, false).await.map_err(|error| match error.what.contains(ALLOWED_URLS) {
+            true => error.remedy(format!(
+                "add {ALLOWED_URLS} = [{}] to the server's configuration file, restart the server, and {RETRY}",
+                json!(origin)
+            )),
+            false => error.remedy(format!("correct --webhook, --webhook-set or {SECRET_VARIABLE}, and {RETRY}")),
+        })?;
+        Ok(Some(Self { name, origin, config, stored, generated_secret }))
+    }
+
+    /// Stores the sink, sends the test request, and starts the sink. Returns a summary.
+    pub(super) async fn start(&self, api: &Api) -> Result<String, CliError> {
+        let (Self { name, origin, config, .. }, wait) = (self, Wait { wait: true });
+        if self.stored.is_some() {
+            // This also restarts a task that has failed.
+            configs::reconfigure(api, Method::PUT, name, config, wait).await?.1.settled().await?;
+        } else {
+            let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
+            api.call(Method::POST, "/connectors", Some(&request)).await?;
+        }
+        if let Some(secret) = &self.generated_secret {
+            output::note(&format!(
+                "The receiver's signing secret is shown only now:\n{SECRET_VARIABLE}={secret}\n"
+            ));
+        }
+        let attempt = test(api, name).await?;
+        let tested = match test_failure(&attempt) {
+            Some(error) if attempt["status"] == 401 || attempt["status"] == 403 => {
+                return Err(error
+                    .kept(format!("the source connector, and connector {name} with its secret"))
+                    .remedy(format!("give the receiver the signing secret, then {RETRY}")));
+            }
+            // The receiver may only dislike a request without a row, or may not run yet.
+            Some(error) => format!("warning: {}", error.what),
+            None => format!(
+                "HTTP {} in {} ms",
+                plain(&attempt["status"]),
+                plain(&attempt["duration_ms"])
+            ),
+        };
+        let status = connector::resume(api, name, wait).await?.settled().await?;
+        status.and_then(|status| failure(name, &status, RETRY)).map_or(Ok(()), Err)?;
+        let target = format!("{}{}", shell_word(name), url_flag(api));
+        let facts = [
+            ("Test", tested),
+            ("Requests", format!("highwater webhook attempts {target}")),
+            ("Remove", format!("highwater connector delete {target}")),
+        ];
+        Ok(format!("Sending to {origin} as connector {name}\n{}\n", output::facts(&facts)))
+    }
+}
