@@ -21,6 +21,7 @@ class Request:
     path: str
     headers: dict[str, str]
     body: bytes
+    method: str
     time: float = field(default_factory=time.monotonic)
     # None until the receiver has chosen its response.
     status: int | None = None
@@ -54,7 +55,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         length = int(self.headers["content-length"])
-        request = Request(self.path, dict(self.headers), self.rfile.read(length))
+        request = Request(self.path, dict(self.headers), self.rfile.read(length), self.command)
         if len(request.body) < length:
             return
         self.server.requests.append(request)
@@ -68,6 +69,8 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         for chunk in response.body or []:
             self.wfile.write(chunk)
+
+    do_PUT = do_PATCH = do_DELETE = do_POST
 
 
 class Receiver(ThreadingHTTPServer):
@@ -135,6 +138,16 @@ class HttpSinkTest(PipelineTest):
         """Writes a record with a JSON key and value for each key and note."""
         lines = (f"{json.dumps({'id': key})}|{json.dumps({'note': note})}\n" for key, note in rows)
         self.shell(f"kcat -P -b {self.server.kafka} -t {self.topic} -K '|'", text="".join(lines))
+
+    def committed(self, offset: int) -> None:
+        self.wait(f"offset {offset} is committed", lambda: self.offset().get("kafka_offset") == offset)
+
+    def arrived(self, count: int) -> list[Request]:
+        self.wait(f"{count} requests arrive", lambda: len(self.receiver.requests) >= count)
+        return self.receiver.requests
+
+    def notes(self) -> list[object]:
+        return [record["value"]["note"] for record in self.receiver.accepted()]
 
     def insert(self, note: str) -> None:
         self.write([(1, note)])

@@ -39,16 +39,6 @@ class Delivery(HttpSinkTest):
     def urls(cls) -> list[str]:
         return [*super().urls(), f"http://127.0.0.1:{cls.sample_port}/hooks"]
 
-    def committed(self, offset: int) -> None:
-        self.wait(f"offset {offset} is committed", lambda: self.offset().get("kafka_offset") == offset)
-
-    def arrived(self, count: int) -> list[Request]:
-        self.wait(f"{count} requests arrive", lambda: len(self.receiver.requests) >= count)
-        return self.receiver.requests
-
-    def notes(self) -> list[object]:
-        return [record["value"]["note"] for record in self.receiver.accepted()]
-
     def test_every_secret_signs_each_attempt(self) -> None:
         waits = iter([Response(429, {"retry-after": "1"})])
         self.respond(lambda _: next(waits, 200))
