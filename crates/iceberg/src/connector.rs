@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ConnectorError, ErrorKind, Problem, SinkConnector, SinkTask, TopicPartition,
+    Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
+    TopicPartition,
 };
 
 use crate::catalog::Allowed;
@@ -60,6 +61,13 @@ impl SinkConnector for IcebergSink {
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
         Settings::read(config, &self.allowed, &self.cache).err().into_iter().collect()
+    }
+
+    fn replay(&self, config: &Config) -> Replay {
+        match self.settings(config) {
+            Ok(settings) if !settings.is_history => Replay::Reread { removes_rows: true },
+            _ => Replay::Unsupported("it appends rows, so reading them again would add duplicates"),
+        }
     }
 
     async fn alter_offsets(
