@@ -193,10 +193,8 @@ impl Settings {
             path,
             method: method(METHOD).unwrap_or(Method::POST),
             delete_method: method(DELETE_METHOD),
-            rules: Rules::from_json(&json_list(config, RULES)?)
-                .map_err(|why| invalid(RULES, why))?,
-            masks: Masks::from_json(&json_list(config, MASKS)?)
-                .map_err(|why| invalid(MASKS, why))?,
+            rules: parsed_list(config, RULES, Rules::from_json)?,
+            masks: parsed_list(config, MASKS, Masks::from_json)?,
             typed_values: config.flag(TYPED_VALUES),
             max_attempts,
             origin: url.origin().ascii_serialization(),
@@ -280,6 +278,17 @@ impl Settings {
 
 pub(crate) fn json_list(config: &Config, key: &str) -> Result<Value, Problem> {
     serde_json::from_str(config.given(key).unwrap_or("[]")).map_err(|why| invalid(key, why))
+}
+
+fn parsed_list<T: Default>(
+    config: &Config,
+    key: &str,
+    parse: fn(&Value) -> Result<T, String>,
+) -> Result<T, Problem> {
+    match json_list(config, key)? {
+        Value::Array(items) if items.is_empty() => Ok(T::default()),
+        list => parse(&list).map_err(|why| invalid(key, why)),
+    }
 }
 
 fn invalid(key: &str, why: impl std::fmt::Display) -> Problem {
