@@ -26,6 +26,8 @@ mod client;
 mod encode;
 mod engine;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod manual;
 mod message;
 mod path;

@@ -28,6 +28,7 @@ pub fn entries() -> Vec<Entry> {
         highwater_connector::fuzz::ENTRIES,
         highwater_data::fuzz::ENTRIES,
         highwater_database::fuzz::ENTRIES,
+        highwater_http_sink::fuzz::ENTRIES,
         highwater_kafka::fuzz::ENTRIES,
         highwater_mysql::fuzz::ENTRIES,
         highwater_oracle::fuzz::ENTRIES,
