@@ -34,7 +34,8 @@ class DeadLetters(SinkTest):
 
     def test_a_replayed_delete_removes_its_row(self):
         self.prepare()
-        self.target("""CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE check_violation; END $$;
+        self.target("""CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                RAISE check_violation; END $$;
             CREATE TRIGGER fail BEFORE DELETE ON t FOR EACH ROW EXECUTE FUNCTION fail()""")
         self.source("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (-1, 'bad')")
         self.assertEqual(self.keys(), [1, -1])

@@ -59,7 +59,8 @@ class Rows(HttpSinkTest):
         self.respond(respond)
         self.capture()
         self.create(TOLERANT | {"http.body": "row", "http.method": "PATCH", "http.url.path": "/{schema}/{table}/{key}"})
-        self.sql(f"""INSERT INTO t VALUES ('a/b?c#é %2e', 'odd'), ('big', {BIG}), ('gone', ''), ('..', ''), ('../x', '');
+        self.sql(f"""INSERT INTO t VALUES ('a/b?c#é %2e', 'odd'), ('big', {BIG}), ('gone', ''),
+                ('..', ''), ('../x', '');
             ALTER TABLE t ADD n int; UPDATE t SET n = 1 WHERE id NOT LIKE '..%';
             UPDATE t SET id = 'moved' WHERE id = '1'; DELETE FROM t WHERE id = 'gone'""")
         expected = json.loads(self.sql("SELECT json_object_agg(id, t) FROM t WHERE id NOT LIKE '..%'"))
@@ -123,15 +124,16 @@ class Rows(HttpSinkTest):
         self.wait("the warning ends", lambda: "REPLICA IDENTITY FULL" not in str(self.task()))
 
     def test_typed_values(self):
-        self.sql("""ALTER TABLE t ADD j jsonb DEFAULT '{"n": 0.12345678901234567890123}', ADD a int[] DEFAULT '{1,NULL}',
-            ADD at timestamptz DEFAULT '2024-02-29 01:02:03.456789+00'""")
+        self.sql("""ALTER TABLE t ADD j jsonb DEFAULT '{"n": 0.12345678901234567890123}',
+            ADD a int[] DEFAULT '{1,NULL}', ADD at timestamptz DEFAULT '2024-02-29 01:02:03.456789+00'""")
         self.capture()
         self.create({"http.typed.values": "true", "http.body": "row"})
         [request] = self.arrived(1)
         row = json.loads(request.body, parse_float=Decimal)
         self.assertEqual((row["j"], row["a"]), ({"n": Decimal("0.12345678901234567890123")}, [1, None]))
         self.assertRegex(row["at"], r"^2024-02-29T01:02:03\.456789(Z|\+00:00)$")
-        self.assertEqual([request.headers[f"highwater-{name}"] for name in ("table", "operation")], ["public.t", "read"])
+        self.assertEqual(request.headers["highwater-table"], "public.t")
+        self.assertEqual(request.headers["highwater-operation"], "read")
 
     def test_capture_on_a_running_server(self):
         receiver = self.enterContext(Receiver())
