@@ -54,7 +54,8 @@ class BaselineTest(SinkTest):
     def receives(self, label, *notes):
         def received():
             own = [sent for sent in self.receiver.requests if sent.path.endswith(label) and sent.status == 200]
-            return sorted(record["after"]["note"] for sent in own for record in sent.records if record.get("after"))
+            rows = [record["value"].get("after") for sent in own for record in sent.records]
+            return sorted(row["note"] for row in rows if row)
 
         self.wait(f"{label} has {notes}", lambda: set(received()) >= set(notes))
         self.assertEqual(received(), sorted(notes))

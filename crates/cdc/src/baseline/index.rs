@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use highwater_connector::Generation;
 
 use super::{Filter, is_baseline};
-use crate::decode::{ChangeEvent, Operation};
+use crate::decode::{ChangeEvent, Operation, hw_header};
 use crate::schema::SchemaAction;
 
 /// The place at which a new consumer starts.
@@ -45,6 +46,11 @@ struct TableStart {
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotIndex {
     marks: BTreeMap<String, Vec<Mark>>,
+    /// The offset of each table's newest gap record.
+    gaps: BTreeMap<String, i64>,
+    generation: Option<Generation>,
+    /// The first offset of the newest generation. Changes may have been skipped before it.
+    generation_start: i64,
     next: i64,
 }
 
@@ -62,6 +68,7 @@ impl SnapshotIndex {
     /// Forgets the records that retention has deleted.
     pub fn forget_before(&mut self, log_start: i64) {
         self.advance(log_start);
+        self.gaps.retain(|_, offset| *offset >= log_start);
         self.marks.retain(|_, marks| {
             marks.retain(|mark| mark.offset >= log_start);
             !marks.is_empty()
@@ -78,8 +85,13 @@ impl SnapshotIndex {
     ) {
         let is_new = offset >= self.next;
         self.advance(offset + 1);
-        // Marks and DDL have no key, and are JSON whatever the converter.
-        if !is_new || key.is_some() {
+        let Some(hw) = hw_header(headers).filter(|_| is_new) else { return };
+        if self.generation.replace(hw.generation) != Some(hw.generation) {
+            self.generation_start = offset;
+        }
+        // Marks, DDL and gaps are JSON whatever the converter, and only gaps have a key.
+        let text = str::from_utf8(value.unwrap_or_default()).unwrap_or_default();
+        if key.is_some() && !text.contains(r#""op":"gap""#) {
             return;
         }
         let Ok(event) = ChangeEvent::decode(offset, key, value, headers) else { return };
@@ -93,6 +105,9 @@ impl SnapshotIndex {
             }
             Operation::SnapshotEnd => add(table, Kind::End),
             Operation::Ddl => voided_names(&event).iter().for_each(|name| add(name, Kind::Void)),
+            Operation::Gap if !is_baseline(headers) => {
+                self.gaps.insert(table.to_owned(), offset);
+            }
             _ => {}
         }
     }
@@ -116,10 +131,13 @@ impl SnapshotIndex {
         Ok(Start { offset, filter: self.filter(self.marks_end()) })
     }
 
-    /// Returns the offsets of the snapshot from which a new consumer can start a table.
+    /// Returns the offsets of the snapshot from which a new consumer can start a table. The trail
+    /// must have all of the table's later changes.
     pub fn snapshot(&self, table: &str) -> Option<Range<i64>> {
         let start = table_start(self.marks.get(table)?, self.next)?;
-        start.is_complete.then_some(start.offsets)
+        let is_continued = self.generation_start < start.offsets.end
+            && self.gaps.get(table).is_none_or(|gap| *gap < start.offsets.end);
+        (start.is_complete && is_continued).then_some(start.offsets)
     }
 
     /// Returns the offset after the last mark, rename or drop.

@@ -37,6 +37,8 @@ pub struct SourceTables {
 pub enum ReadState {
     /// No read is queued.
     Idle,
+    /// No read is queued, and the table has changed without row events since its last one.
+    Stale,
     /// No read is queued, and the last baseline failed for this reason.
     Failed(String),
     /// A snapshot for all consumers is queued or running.
@@ -96,7 +98,7 @@ pub fn plan(
     let is_usable = |table: &str| {
         let Some(own) = index.snapshot(table) else { return false };
         let mut earlier = ancestors.of(table).filter(|other| wanted.contains_key(*other));
-        wanted.get(table) != Some(&ReadState::Baseline)
+        matches!(wanted.get(table), Some(ReadState::Idle | ReadState::Snapshot))
             && earlier.all(|other| index.snapshot(other).is_some_and(|read| read.end <= own.start))
     };
     let missing: BTreeSet<&String> = wanted.keys().filter(|table| !is_usable(table)).collect();
@@ -105,8 +107,10 @@ pub fn plan(
         return start.map_err(|tables| Missing { tables, ..Missing::default() });
     }
     let is_due = |table: &&String| {
-        matches!(wanted.get(*table), Some(ReadState::Idle | ReadState::Failed(_)))
-            && ancestors.of(table).all(|other| !missing.contains(other))
+        matches!(
+            wanted.get(*table),
+            Some(ReadState::Idle | ReadState::Stale | ReadState::Failed(_))
+        ) && ancestors.of(table).all(|other| !missing.contains(other))
     };
     let to_request = missing.iter().copied().filter(is_due).cloned().collect();
     Err(Missing { tables: missing.into_iter().cloned().collect(), to_request })

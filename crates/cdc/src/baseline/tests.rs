@@ -142,3 +142,14 @@ fn the_child_of_a_cascading_key_is_read_after_its_parent() {
     }
     assert_eq!(plan(&index(&trail, 0), &wanted, &ancestors).unwrap().offset, 2);
 }
+
+#[test]
+fn a_snapshot_is_not_used_after_a_gap_or_for_a_stale_table() {
+    let [begin, end] = snapshot("s.a");
+    let gap = Record { op: "gap", is_baseline: false, ..begin };
+    assert_eq!(index(&[begin, gap, end], 0).snapshot("s.a"), Some(0..3));
+    assert_eq!(index(&[begin, end, gap], 0).snapshot("s.a"), None);
+    let wanted = [("s.a".to_owned(), ReadState::Stale)].into();
+    let missing = plan(&index(&[begin, end], 0), &wanted, &Ancestors::default()).unwrap_err();
+    assert_eq!(missing.to_request, ["s.a"]);
+}

@@ -66,23 +66,34 @@ struct Source {
 struct Attempts {
     count: u32,
     last: Instant,
-    given_up: Option<Instant>,
+    /// The last time that a consumer waited for the table, before it was given up.
+    awaited: Instant,
+    is_given_up: bool,
 }
 
 impl Trail {
+    /// Forgets the attempts of consumers that have left, and keeps those for `tables` in force.
+    fn note_awaited(&mut self, tables: &BTreeMap<String, ReadState>) {
+        self.attempts.retain(|_, past| past.awaited.elapsed() < FAILURE_PAUSE);
+        for (table, past) in &mut self.attempts {
+            if tables.contains_key(table) && !past.is_given_up {
+                past.awaited = Instant::now();
+            }
+        }
+    }
+
     /// Counts a request for those of `tables` that are due, and returns them.
     fn attempt(
         &mut self,
         source: &Source,
         tables: Vec<String>,
     ) -> Result<Vec<String>, ConnectorError> {
-        self.attempts.retain(|_, past| past.given_up.is_none_or(|at| at.elapsed() < FAILURE_PAUSE));
         let (now, mut due) = (Instant::now(), Vec::new());
         for table in tables.into_iter().take(source.report.request_limit) {
             match self.attempts.get_mut(&table) {
                 Some(past) if source.asked_at < past.last + REQUEST_PAUSE => {}
                 Some(past) if past.count >= ATTEMPTS => {
-                    past.given_up.get_or_insert(now);
+                    past.is_given_up = true;
                     return Err(failed(source, &table));
                 }
                 _ => due.push(table),
@@ -90,7 +101,10 @@ impl Trail {
         }
         for table in &due {
             let count = self.attempts.get(table).map_or(0, |past| past.count) + 1;
-            self.attempts.insert(table.clone(), Attempts { count, last: now, given_up: None });
+            self.attempts.insert(
+                table.clone(),
+                Attempts { count, last: now, awaited: now, is_given_up: false },
+            );
         }
         Ok(due)
     }
@@ -178,6 +192,7 @@ impl Baselines for Herder {
             return Ok(self.waiting_for(&source, "list its tables"));
         };
         wanted.retain(|table, _| wants(table));
+        trail.note_awaited(&wanted);
         // The scan follows the report, so it has the marks of every job that the report omits.
         let scanned = trail.scan.advance(&self.shared.cluster, topic, i64::MAX).await;
         if !scanned.map_err(|error| log_error(&error))? {

@@ -159,7 +159,7 @@ pub struct TableJobs<C> {
     pub jobs: VecDeque<Job<C>>,
     /// The outcome of the last job that was not a baseline.
     pub last: Option<Outcome>,
-    /// The outcome of the last baseline, which says nothing about the rows of other consumers.
+    /// The outcome of the last baseline, until another job ends or the table is marked as stale.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub baseline: Option<BaselineOutcome>,
 }
@@ -227,6 +227,7 @@ impl<C: Cursor> TableJobs<C> {
             self.baseline = Some(BaselineOutcome { request, failure: failure.or_else(cancelled) });
             return Some(job);
         }
+        self.baseline = None;
         let was_stale = self.last.as_ref().and_then(Outcome::stale_reason).cloned();
         let stale = match state {
             Ending::Completed => was_stale.filter(|_| !job.replaces()),

@@ -184,7 +184,8 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
     /// Marks a table as stale until a snapshot of the whole table completes.
     pub fn mark_stale(&mut self, name: &N, reason: String) {
         let outcome = Outcome { state: Ending::Stale, reason: Some(reason), ..Outcome::default() };
-        self.change_table(name, |table| table.last = Some(outcome));
+        self.fail_baseline(name, "it changed without row events");
+        self.change_table(name, |table| (table.last, table.baseline) = (Some(outcome), None));
     }
 
     /// Returns the stale tables, except those that a queued job will read again in full.

@@ -100,9 +100,12 @@ pub fn baseline_report<N: Name, C: Cursor>(
 ) -> SourceTables {
     let entry = |name: &N| {
         let failure = || jobs.tables().get(name)?.baseline.as_ref()?.failure.clone();
+        let is_stale =
+            |table: &TableJobs<C>| table.baseline.is_none() && table.stale_reason().is_some();
         let state = match jobs.job(name) {
             Some(job) if job.is_baseline() => ReadState::Baseline,
             Some(_) => ReadState::Snapshot,
+            None if jobs.tables().get(name).is_some_and(is_stale) => ReadState::Stale,
             None => failure().map_or(ReadState::Idle, ReadState::Failed),
         };
         (name.to_string(), state)
