@@ -10,7 +10,7 @@ REPLACE = "DELETE FROM booked WHERE id = %s AND record_id <> %s"
 BOOK = "INSERT INTO booked VALUES (%s, %s, %s)"
 
 store = PostgresStore(environ["SINK"])
-options = Options(environ["SERVER"], "shop", environ["CONSUMER"], whole_transactions=True)
+options = Options(environ["SERVER"], "shop", environ["CONSUMER"], begin="snapshot", whole_transactions=True)
 for batch in Consumer(options, store):
     with store.transaction(batch.checkpoint) as sink:
         for change in batch.changes:

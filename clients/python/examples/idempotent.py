@@ -10,7 +10,8 @@ REPLACE = "DELETE FROM booked WHERE id = %s AND record_id <> %s"
 BOOK = "INSERT INTO booked VALUES (%s, %s, %s) ON CONFLICT DO NOTHING"
 
 sink = psycopg.connect(environ["SINK"], autocommit=True)
-consumer = Consumer(Options(environ["SERVER"], "shop", environ["CONSUMER"]), FileStore("checkpoints"))
+options = Options(environ["SERVER"], "shop", environ["CONSUMER"], begin="snapshot")
+consumer = Consumer(options, FileStore("checkpoints"))
 for batch in consumer:
     for change in batch.changes:
         if change.table != "public.payments":

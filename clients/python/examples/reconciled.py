@@ -12,7 +12,7 @@ DEDUPLICATE = "DELETE FROM booked WHERE n > (SELECT min(n) FROM booked b WHERE b
 TOTALS = "SELECT count(*), sum(amount) FROM "
 
 source, sink = (psycopg.connect(environ[name], autocommit=True) for name in ("SOURCE", "SINK"))
-options = Options(environ["SERVER"], "shop", environ["CONSUMER"], heartbeat=1)
+options = Options(environ["SERVER"], "shop", environ["CONSUMER"], begin="snapshot", heartbeat=1)
 consumer = Consumer(options, FileStore("checkpoints"))
 for batch in consumer:
     for change in batch.changes:

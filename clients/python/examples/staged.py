@@ -15,7 +15,7 @@ BOOK = "INSERT INTO booked VALUES (%s, %s, %s) ON CONFLICT DO NOTHING"
 
 def stage() -> None:
     store = SqliteStore("staging.db")
-    for batch in Consumer(Options(environ["SERVER"], "shop", environ["CONSUMER"]), store):
+    for batch in Consumer(Options(environ["SERVER"], "shop", environ["CONSUMER"], begin="snapshot"), store):
         with store.transaction(batch.checkpoint) as transaction:
             # The JSON does not say whether the table has a key, so is_upsert is stored with it.
             payments = [(str(it), it.is_upsert) for it in batch.changes if it.table == "public.payments"]

@@ -10,22 +10,28 @@ delivered again.
             print(change)
         consumer.commit(batch)
 
-`highwater_client.postgres` has the PostgreSQL store. It needs the `postgres` extra.
+`AsyncConsumer` does the same with asyncio. `LiveTable` is a map that stays equal to a table.
+`highwater_client.postgres` has the PostgreSQL stores. It needs the `postgres` extra.
 """
 
+from ._table_copy import Row
+from .async_consumer import AsyncConsumer
 from .batch import Batch, Gap
 from .change import Cell, Change, Cut, Masked, Missing
 from .consumer import Consumer
 from .errors import Bounds, CheckpointTaken, Edge, Error, Incomplete, Refused
 from .file import FileStore
+from .live_table import LiveTable
+from .memory import MemoryStore
 from .options import Login, Options, Tls
 from .schema_change import SchemaAction, SchemaChange, SchemaColumn
 from .sqlite import SqliteStore
 from .status import Status
-from .store import Checkpoint, Scope, Store
+from .store import AsyncStore, Checkpoint, Scope, Store
 
 __all__ = [
-    "Batch", "Bounds", "Cell", "Change", "Checkpoint", "CheckpointTaken", "Consumer", "Cut", "Edge", "Error",
-    "FileStore", "Gap", "Incomplete", "Login", "Masked", "Missing", "Options", "Refused", "SchemaAction",
-    "SchemaChange", "SchemaColumn", "Scope", "SqliteStore", "Status", "Store", "Tls",
+    "AsyncConsumer", "AsyncStore", "Batch", "Bounds", "Cell", "Change", "Checkpoint", "CheckpointTaken", "Consumer",
+    "Cut", "Edge", "Error", "FileStore", "Gap", "Incomplete", "LiveTable", "Login", "Masked", "MemoryStore", "Missing",
+    "Options", "Refused", "Row", "SchemaAction", "SchemaChange", "SchemaColumn", "Scope", "SqliteStore", "Status",
+    "Store", "Tls",
 ]  # fmt: skip

@@ -1,5 +1,6 @@
 """Turns the messages of one connection into runs of changes that can be checkpointed."""
 
+import logging
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
@@ -9,6 +10,13 @@ from .errors import Error, Incomplete, Refused, too_large
 from .exact_json import Record, loads
 from .options import Options
 from .status import Status
+from .store import Scope
+
+_LOG = logging.getLogger("highwater_client")
+_INCOMPLETE_HISTORY = (
+    "retention has deleted the start of the history, so rows may be missing; "
+    "to get every row, start a new consumer with begin=snapshot"
+)
 
 
 @dataclass
@@ -77,7 +85,7 @@ class Assembler:
             case None if "$schema" in record:
                 pass
             case "STREAM_METADATA":
-                self._status.contract = record.get("contract")
+                self._metadata(record)
             case "OBJECT_METADATA":
                 self._tables[record.get("qual_table", "")] = record
             case "CAUGHT_UP" | "HEARTBEAT":
@@ -94,9 +102,16 @@ class Assembler:
             case _:  # skipping it could lose a change
                 raise Error("unreadable", "a record has no op_type, pos, csn or transInd")
 
+    def _metadata(self, record: Record) -> None:
+        self._status.contract = record.get("contract")
+        self._status.metadata = record
+        if record.get("begin", {}).get("history") == "incomplete":
+            self._status.history_incomplete = True
+            _LOG.warning("%s: %s", Scope(self._options.stream, self._options.consumer), _INCOMPLETE_HISTORY)
+
     def _skipped_row(self, record: Record) -> None:
         """Handles a gap that takes the place of one row. No COMMIT follows it directly."""
-        self._gap(record["code"], record["what"])
+        self._gap(record["code"], record["what"], record.get("qual_table"))
         self._advance(record)
         if record.get("transInd") in ("E", "W") or record.get("unfinished"):
             self._open.discard(record.get("csn", ""))
@@ -121,10 +136,10 @@ class Assembler:
             while self._open:
                 self._gap("transaction_incomplete", f"the end of transaction {self._open.pop()} is missing")
 
-    def _gap(self, code: str, what: str) -> None:
+    def _gap(self, code: str, what: str, table: str | None = None) -> None:
         if not self._options.accept_gaps:
             raise Incomplete(code, f"{what}; reconcile, then resume with accept_gaps")
-        self._held.gaps.append(Gap(code, what))
+        self._held.gaps.append(Gap(code, what, table))
 
     def _release(self) -> None:
         if self._held.pos and not self._open:

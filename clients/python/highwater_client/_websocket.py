@@ -1,12 +1,15 @@
 """One WebSocket to the server."""
 
+import asyncio
 import logging
 import ssl
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from typing import Any
 from urllib.parse import quote, urlencode
 
 from websockets import CloseCode, ConnectionClosed, InvalidStatus, InvalidURI, Response, WebSocketException
+from websockets.asyncio import client as async_client
 from websockets.sync.client import ClientConnection, connect
 
 from .errors import Error, Refused, lost, too_large
@@ -23,12 +26,7 @@ def connected(options: Options, begin: str) -> Iterator[Iterator[bytes]]:
     """Connects and yields the messages. Few are read ahead, so a slow application slows the server down."""
     with ExitStack() as stack:
         with _classified():
-            socket = stack.enter_context(connect(
-                _url(options, begin), ssl=_context(options.tls) if options.server.startswith("wss") else None,
-                additional_headers={"Authorization": options.login.header} if options.login else None,
-                open_timeout=options.silence, close_timeout=0, ping_interval=None,
-                max_size=options.max_bytes, max_queue=1, compression=None, proxy=None, logger=_LOG,
-            ))  # fmt: skip
+            socket = stack.enter_context(connect(_url(options, begin), **_settings(options)))
         yield _messages(socket, options.silence)
 
 
@@ -45,11 +43,52 @@ def _messages(socket: ClientConnection, silence: float) -> Iterator[bytes]:
                 pong = socket.ping()  # the heartbeat interval may be longer than the timeout
 
 
+@asynccontextmanager
+async def connected_async(options: Options, begin: str) -> AsyncIterator[Callable[[], Awaitable[bytes]]]:
+    """Connects and yields a function that receives the next message."""
+    with _classified():
+        socket = await async_client.connect(_url(options, begin), **_settings(options))
+    try:
+        yield lambda: _receive(socket, options.silence)
+    finally:
+        await socket.close()
+
+
+async def _receive(socket: async_client.ClientConnection, silence: float) -> bytes:
+    pong = None
+    with _classified():
+        while True:
+            try:
+                async with asyncio.timeout(silence / 2):
+                    return await socket.recv(decode=False)
+            except TimeoutError:
+                if pong and not pong.done():
+                    raise lost("the server did not respond") from None
+                pong = asyncio.ensure_future(await socket.ping())
+
+
+def _settings(options: Options) -> dict[str, Any]:
+    return {
+        "ssl": _context(options.tls) if options.server.startswith("wss") else None,
+        "additional_headers": {"Authorization": options.login.header} if options.login else None,
+        "open_timeout": options.silence,
+        "close_timeout": 0,
+        "ping_interval": None,
+        "max_size": options.max_bytes,
+        "max_queue": 1,
+        "compression": None,
+        "proxy": None,
+        "logger": _LOG,
+    }
+
+
 def _url(options: Options, begin: str) -> str:
     query = {"begin": begin, "consumer": options.consumer, "heartbeat": options.heartbeat}
     query["onGone"] = "next" if options.accept_gaps else "fail"
     if options.whole_transactions:
         query["transactions"] = "whole"
+    if options.shard is not None:
+        query["shard"] = options.shard
     return f"{options.server.rstrip('/')}/services/v2/stream/{quote(options.stream, safe='')}?{urlencode(query)}"
 
 

@@ -1,6 +1,6 @@
 """The unit of delivery to the application."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from .change import Change
 from .store import Checkpoint
@@ -15,6 +15,8 @@ class Gap:
 
     code: str
     what: str
+    table: str | None = field(default=None, compare=False)
+    """The qualified table name, if the source skipped changes of one table."""
 
 
 @dataclass(frozen=True)

@@ -103,6 +103,20 @@ class Change:
         return self.record.get("snapshot") is True and has_key
 
     @property
+    def key(self) -> dict[str, Cell] | None:
+        """The key columns of the row in table order: after the change, or before a `DELETE`.
+
+        None if this is not a row change, the table has no key or `description`, or the key is masked or withheld.
+        """
+        return self._key("after", "before")
+
+    @property
+    def old_key(self) -> dict[str, Cell] | None:
+        """The earlier key, if this is an `UPDATE` that changed it."""
+        key = self._key("before", "after")
+        return key if self.operation == "UPDATE" and key != self.key else None
+
+    @property
     def schema_change(self) -> SchemaChange | None:
         """The structured form of a `DDL` change, if it has one."""
         member = self.record.get("schema_change")
@@ -115,6 +129,16 @@ class Change:
     def after(self, column: str) -> Cell:
         """Returns a column of the row after the change."""
         return self._cell("after", column)
+
+    def _key(self, image: str, fallback: str) -> dict[str, Cell] | None:
+        key: dict[str, Cell] = {}
+        for name, column in (self.description or {}).get("columns", {}).items():
+            if column and column.get("key"):
+                # A source can leave a key column that did not change out of either image.
+                cell = self._cell(image, name)
+                key[name] = self._cell(fallback, name) if isinstance(cell, Missing) else cell
+        is_readable = not any(isinstance(cell, Missing | Masked | Cut) for cell in key.values())
+        return key if key and is_readable else None
 
     def _cell(self, image: str, column: str) -> Cell:
         columns = self.record.get(image)

@@ -48,7 +48,9 @@ class Options:
     """The consumer's name: 1 to 64 letters, digits and `-_.`."""
     _: KW_ONLY
     begin: str = "earliest"
-    """Where to start if there is no checkpoint: `earliest`, `now`, an ISO 8601 time, or a `pos`."""
+    """Where to start if there is no checkpoint: `snapshot`, `earliest`, `now`, an ISO 8601 time, or a `pos`."""
+    shard: str | None = None
+    """`i/n` reads share i of n, by key and counted from 0. Each shard needs its own consumer name."""
     whole_transactions: bool = False
     """Ends batches only between source transactions."""
     accept_gaps: bool = False

@@ -1,13 +1,14 @@
 """Stores checkpoints in PostgreSQL. Needs the `postgres` extra."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import Self
 
-from psycopg import Connection
+from psycopg import AsyncConnection, Connection
 from psycopg.rows import TupleRow
 
-from .errors import CheckpointTaken
-from .store import Checkpoint, Scope, Store
+from .errors import CheckpointTaken, Error
+from .store import AsyncStore, Checkpoint, Scope, Store
 
 # IF NOT EXISTS alone needs the CREATE privilege, and fails when two sessions run it at once.
 _CREATE = """DO $$ BEGIN IF to_regclass('highwater_checkpoints') IS NULL THEN
@@ -49,3 +50,42 @@ class PostgresStore(Store):
     def close(self) -> None:
         """Closes the connection."""
         self.connection.close()
+
+
+class AsyncPostgresStore(AsyncStore):
+    """A `PostgresStore` for asyncio. Create it with `await AsyncPostgresStore.connect(conninfo)`."""
+
+    def __init__(self, connection: AsyncConnection[TupleRow]) -> None:
+        if not connection.autocommit:
+            raise Error("options_invalid", "the store's connection must have autocommit=True")
+        self.connection = connection
+
+    @classmethod
+    async def connect(cls, conninfo: str) -> Self:
+        """Opens a connection for the store."""
+        return cls(await AsyncConnection.connect(conninfo, autocommit=True))
+
+    async def enrol(self, scope: Scope) -> None:
+        await self.connection.execute(_CREATE)
+        await self.connection.execute(_ADD, scope)
+
+    async def load(self, scope: Scope) -> str:
+        cursor = await self.connection.execute(_LOAD, scope)
+        [[pos]] = await cursor.fetchall()
+        return str(pos)
+
+    async def save(self, checkpoint: Checkpoint) -> None:
+        cursor = await self.connection.execute(_SAVE, (checkpoint.pos, *checkpoint.scope, checkpoint.previous))
+        if not cursor.rowcount:
+            raise CheckpointTaken(checkpoint.scope)
+
+    @asynccontextmanager
+    async def transaction(self, checkpoint: Checkpoint) -> AsyncIterator[AsyncConnection[TupleRow]]:
+        """Commits the statements of the `async with` block together with the checkpoint, or neither."""
+        async with self.connection.transaction():
+            yield self.connection
+            await self.save(checkpoint)
+
+    async def close(self) -> None:
+        """Closes the connection."""
+        await self.connection.close()

@@ -19,7 +19,8 @@ class SqliteStore(Store):
     """Uses the table `highwater_checkpoints`. Outside `transaction`, `connection` commits each statement."""
 
     def __init__(self, path: str | Path) -> None:
-        self.connection = sqlite3.connect(path, isolation_level=None, timeout=60)
+        # AsyncConsumer calls the store from another thread.
+        self.connection = sqlite3.connect(path, isolation_level=None, timeout=60, check_same_thread=False)
 
     def enrol(self, scope: Scope) -> None:
         self.connection.execute(_CREATE)

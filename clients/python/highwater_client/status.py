@@ -28,3 +28,7 @@ class Status:
     """The hash of the stream's rules and encoding. The server rejects a position from a different contract."""
     heartbeat: Record | None = None
     """The last heartbeat record, which includes `lag`."""
+    metadata: Record | None = None
+    """The last `STREAM_METADATA` record."""
+    history_incomplete: bool = False
+    """Whether this consumer started at `earliest` after retention had deleted records."""

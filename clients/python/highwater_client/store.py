@@ -35,3 +35,16 @@ class Store(Protocol):
 
     def save(self, checkpoint: Checkpoint) -> None:
         """Replaces `previous` with `pos` atomically and durably. Raises `CheckpointTaken` if another is stored."""
+
+
+class AsyncStore(Protocol):
+    """A `Store` whose methods are coroutines, for `AsyncConsumer`."""
+
+    async def enrol(self, scope: Scope) -> None:
+        """Prepares storage for a checkpoint, and keeps an existing one."""
+
+    async def load(self, scope: Scope) -> str:
+        """Returns the last saved position, or an empty string if there is none."""
+
+    async def save(self, checkpoint: Checkpoint) -> None:
+        """Replaces `previous` with `pos` atomically and durably. Raises `CheckpointTaken` if another is stored."""

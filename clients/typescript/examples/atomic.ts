@@ -12,7 +12,8 @@ const { SERVER: server = "", CONSUMER: consumer = "", SINK } = process.env;
 const sink = new pg.Client(SINK);
 await sink.connect();
 const store = new PostgresStore(sink);
-for await (const batch of new Consumer({ server, stream: "shop", consumer, wholeTransactions: true }, store)) {
+const options = { server, stream: "shop", consumer, begin: "snapshot", wholeTransactions: true };
+for await (const batch of new Consumer(options, store)) {
   await store.transaction(batch.checkpoint, async () => {
     for (const change of batch.changes.filter((it) => it.table === "public.payments")) {
       if (change.resetsTable) {

@@ -3,6 +3,11 @@ import { Change } from "./change.js";
 import { HighwaterError, Refused, tooLarge } from "./errors.js";
 import { isObject, type JsonObject, parseExact, textOf } from "./json.js";
 import type { Settings } from "./options.js";
+import { scopeName } from "./store.js";
+
+const INCOMPLETE_HISTORY =
+  "retention has deleted the start of the history, so rows may be missing; " +
+  "to get every row, start a new consumer with begin=snapshot";
 
 /** Consecutive changes, and the position after them. */
 export type Run = Omit<Batch, "checkpoint"> & { pos: string };
@@ -66,7 +71,7 @@ export class Assembler {
   #record(record: JsonObject): void {
     if (!("op_type" in record) && "$schema" in record) return;
     const kind = required(record, "op_type");
-    if (kind === "STREAM_METADATA") this.status.contract = textOf(record, "contract");
+    if (kind === "STREAM_METADATA") this.#metadata(record);
     else if (kind === "OBJECT_METADATA") this.#tables.set(textOf(record, "qual_table"), record);
     else if (kind === "CAUGHT_UP" || kind === "HEARTBEAT") this.#heartbeat(record);
     else if (kind === "GAP") this.#gapRecord(record);
@@ -77,8 +82,18 @@ export class Assembler {
     }
   }
 
+  #metadata(record: JsonObject): void {
+    this.status.contract = textOf(record, "contract");
+    this.status.metadata = record;
+    if (textOf(record.begin, "history") === "incomplete") {
+      this.status.historyIncomplete = true;
+      this.settings.warn(`${scopeName(this.settings)}: ${INCOMPLETE_HISTORY}`);
+    }
+  }
+
   #gapRecord(record: JsonObject): void {
-    this.#gap(required(record, "code"), required(record, "what"));
+    const table = typeof record.pos === "string" ? textOf(record, "qual_table") : undefined;
+    this.#gap(required(record, "code"), required(record, "what"), table);
     if (typeof record.pos !== "string") {
       // The ends of the open transactions may be in the gap.
       this.#open.clear();
@@ -109,9 +124,9 @@ export class Assembler {
     this.#open.clear();
   }
 
-  #gap(code: string, what: string): void {
+  #gap(code: string, what: string, table?: string): void {
     if (!this.settings.acceptGaps) throw new HighwaterError(code, `${what}; reconcile, then resume with acceptGaps`);
-    this.#held.gaps.push({ code, what });
+    this.#held.gaps.push(table === undefined ? { code, what } : { code, what, table });
   }
 
   #release(): void {

@@ -7,6 +7,8 @@ export interface Gap {
   /** `records_purged`, `transaction_incomplete`, or the error code of a row that the source skipped. */
   code: string;
   what: string;
+  /** The qualified table name, if the source skipped changes of one table. */
+  table?: string;
 }
 
 /** Changes, and the checkpoint after them. Commit empty batches too: they keep the position within retention. */
@@ -42,4 +44,8 @@ export interface Status {
   contract?: string;
   /** The last heartbeat record, which includes `lag`. */
   heartbeat?: JsonObject;
+  /** The last `STREAM_METADATA` record. */
+  metadata?: JsonObject;
+  /** True if this consumer started at `earliest` after retention had deleted records. */
+  historyIncomplete?: boolean;
 }

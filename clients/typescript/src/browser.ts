@@ -4,6 +4,8 @@ import { type Connection, Inbox, silent } from "./connection.js";
 import { BaseConsumer } from "./consumer.js";
 import { connectionLost, Refused } from "./errors.js";
 import { member } from "./json.js";
+import { BaseLiveTable, type LiveTableOptions } from "./live-table.js";
+import type { Options } from "./options.js";
 
 export * from "./exports.js";
 export { IndexedDbStore } from "./indexeddb-store.js";
@@ -53,6 +55,14 @@ export class Consumer extends BaseConsumer {
       throw error;
     }
     return { read, close };
+  }
+}
+
+/** A map that stays equal to a source table. */
+export class LiveTable extends BaseLiveTable {
+  /** Resolves when the table has the current rows. It then applies changes until it is closed. */
+  static open(options: Options & LiveTableOptions): Promise<LiveTable> {
+    return new LiveTable(options, (overrides, store) => new Consumer({ ...options, ...overrides }, store)).start();
   }
 }
 

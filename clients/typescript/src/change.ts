@@ -93,6 +93,20 @@ export class Change {
     return this.record.snapshot === true && hasKey;
   }
 
+  /**
+   * The key columns of the row: after the change, or before a `DELETE`. Undefined if this is not a row change, the
+   * table has no key or `description`, or the key is masked or withheld.
+   */
+  get key(): JsonObject | undefined {
+    return this.#key("after", "before");
+  }
+
+  /** The earlier key, if this is an `UPDATE` that changed it. */
+  get oldKey(): JsonObject | undefined {
+    const key = this.#key("before", "after");
+    return this.operation === "UPDATE" && stringifyExact(key) !== stringifyExact(this.key) ? key : undefined;
+  }
+
   /** The structured form of a `DDL` change, if it has one. */
   get schemaChange(): SchemaChange | undefined {
     const json = this.record.schema_change;
@@ -107,6 +121,19 @@ export class Change {
   /** Returns a column of the row after the change. */
   after(column: string): Cell {
     return this.#cell("after", column);
+  }
+
+  #key(image: string, fallback: string): JsonObject | undefined {
+    const key: [string, Json][] = [];
+    for (const [name, column] of Object.entries(this.description?.columns ?? {})) {
+      if (!member(column, "key")) continue;
+      // A source can leave a key column that did not change out of either image.
+      let cell = this.#cell(image, name);
+      if (cell instanceof Missing) cell = this.#cell(fallback, name);
+      if (cell instanceof Placeholder) return undefined;
+      key.push([name, cell]);
+    }
+    return key.length ? Object.fromEntries(key) : undefined;
   }
 
   #cell(image: string, column: string): Cell {

@@ -7,6 +7,7 @@ import WebSocket from "ws";
 import { type Connection, Inbox, silent } from "./connection.js";
 import { BaseConsumer } from "./consumer.js";
 import { connectionLost, HighwaterError, Refused, tooLarge } from "./errors.js";
+import { BaseLiveTable, type LiveTableOptions } from "./live-table.js";
 import type { Options as SharedOptions } from "./options.js";
 import type { Store } from "./store.js";
 
@@ -106,6 +107,14 @@ export class Consumer extends BaseConsumer {
       throw error;
     }
     return { read, close };
+  }
+}
+
+/** A map that stays equal to a source table. */
+export class LiveTable extends BaseLiveTable {
+  /** Resolves when the table has the current rows. It then applies changes until it is closed. */
+  static open(options: Options & LiveTableOptions): Promise<LiveTable> {
+    return new LiveTable(options, (overrides, store) => new Consumer({ ...options, ...overrides }, store)).start();
   }
 }
 

@@ -7,8 +7,10 @@ export interface Options {
   stream: string;
   /** The consumer's name: 1 to 64 letters, digits and `-_.`. */
   consumer: string;
-  /** The start position if there is no checkpoint: `earliest` (default), `now`, an ISO 8601 time, or a `pos`. */
+  /** The start if there is no checkpoint: `snapshot`, `earliest` (default), `now`, an ISO 8601 time, or a `pos`. */
   begin?: string;
+  /** `i/n` reads share i of n, by key and counted from 0. Each shard needs its own consumer name. */
+  shard?: string;
   /** Ends batches only between source transactions. */
   wholeTransactions?: boolean;
   /** Reports missing changes in `Batch.gaps` instead of throwing. */
@@ -25,7 +27,7 @@ export interface Options {
   maxBytes?: number;
   /** Ends the iteration, and closes the connection, when it is aborted. */
   signal?: AbortSignal;
-  /** Receives a line for each retry and each accepted gap. The default is `console.warn`. */
+  /** Receives a line for each retry, each accepted gap and an incomplete history. The default is `console.warn`. */
   warn?: (message: string) => void;
 }
 
@@ -53,6 +55,7 @@ export function streamUrl(settings: Settings, begin: string): URL {
     onGone: acceptGaps ? "next" : "fail",
   });
   if (wholeTransactions) query.set("transactions", "whole");
+  if (settings.shard !== undefined) query.set("shard", settings.shard);
   try {
     return new URL(`${server.replace(/\/+$/, "")}/services/v2/stream/${encodeURIComponent(stream)}?${query}`);
   } catch {

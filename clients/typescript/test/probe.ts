@@ -29,6 +29,7 @@ function options(): Options {
     stream: given.stream,
     consumer: given.consumer,
     begin: given.begin,
+    shard: given.shard,
     wholeTransactions: given.whole_transactions,
     acceptGaps: given.accept_gaps,
     silence: given.silence,
@@ -53,7 +54,8 @@ function describeCell(cell: Cell): unknown {
   return cell === null ? "null" : ["value", cell];
 }
 
-function describeBatch(batch: Batch, { retries, committed, changes, contract, heartbeat }: Status): unknown {
+function describeBatch(batch: Batch, status: Status): unknown {
+  const { retries, committed, changes, contract, heartbeat } = status;
   const last = batch.changes.at(-1);
   const cells = (image: "before" | "after") =>
     last?.description &&
@@ -82,6 +84,7 @@ function describeBatch(batch: Batch, { retries, committed, changes, contract, he
     committed,
     contract,
     heartbeat,
+    history_incomplete: status.historyIncomplete ?? false,
   };
 }
 

@@ -4,7 +4,7 @@
 use std::env::var;
 
 use highwater_client::tokio_postgres::{NoTls, connect};
-use highwater_client::{Consumer, Options};
+use highwater_client::{Begin, Consumer, Options};
 
 const RESET: &str = "DELETE FROM booked";
 const REPLACE: &str = "DELETE FROM booked WHERE id = $1::text::bigint AND record_id <> $2";
@@ -16,6 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tokio::spawn(connection);
     let book = sink.prepare(BOOK).await?;
     let mut options = Options::new(&var("SERVER")?, "shop", &var("CONSUMER")?);
+    options.begin = Begin::snapshot();
     options.whole_transactions = true;
     let mut consumer = Consumer::open(options, sink).await?;
     loop {

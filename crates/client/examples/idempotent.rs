@@ -4,7 +4,7 @@
 use std::env::var;
 
 use highwater_client::tokio_postgres::{NoTls, connect};
-use highwater_client::{Consumer, FileStore, Options};
+use highwater_client::{Begin, Consumer, FileStore, Options};
 
 const RESET: &str = "DELETE FROM booked";
 const REPLACE: &str = "DELETE FROM booked WHERE id = $1::text::bigint AND record_id <> $2";
@@ -16,7 +16,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (sink, connection) = connect(&var("SINK")?, NoTls).await?;
     tokio::spawn(connection);
     let book = sink.prepare(BOOK).await?;
-    let options = Options::new(&var("SERVER")?, "shop", &var("CONSUMER")?);
+    let mut options = Options::new(&var("SERVER")?, "shop", &var("CONSUMER")?);
+    options.begin = Begin::snapshot();
     let mut consumer = Consumer::open(options, FileStore::new("checkpoints")).await?;
     loop {
         let batch = consumer.next().await?;

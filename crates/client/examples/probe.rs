@@ -17,15 +17,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let told: Value = std::env::args().nth(1).unwrap_or_default().parse()?;
     let (options, place) = (options(&told), told["place"].as_str().unwrap_or_default());
     eprintln!("{options:?}");
+    let shard = match told["shard"].as_str().and_then(|shard| shard.split_once('/')) {
+        Some((index, count)) => Some([index.parse()?, count.parse()?]),
+        None => None,
+    };
     let ended = match told["store"].as_str() {
-        Some("sqlite") => obey(options, rusqlite::Connection::open(place)?).await,
+        Some("sqlite") => obey(options, shard, rusqlite::Connection::open(place)?).await,
         Some("postgres") => {
             let (client, connection) =
                 tokio_postgres::connect(place, tokio_postgres::NoTls).await?;
             tokio::spawn(connection);
-            obey(options, client).await
+            obey(options, shard, client).await
         }
-        _ => obey(options, FileStore::new(place)).await,
+        _ => obey(options, shard, FileStore::new(place)).await,
     };
     Ok(ended.inspect_err(|error| println!("{}", of_error(error)))?)
 }
@@ -48,8 +52,11 @@ fn options(told: &Value) -> Options {
     options
 }
 
-async fn obey(options: Options, store: impl Store) -> Result<(), Error> {
+async fn obey(options: Options, shard: Option<[u32; 2]>, store: impl Store) -> Result<(), Error> {
     let mut consumer = Consumer::open(options, store).await?;
+    if let Some([index, count]) = shard {
+        consumer = consumer.with_shard(index, count);
+    }
     let mut last = None;
     for line in std::io::stdin().lines().map_while(Result::ok) {
         if let Some(batch) = last.as_ref().filter(|_| line == "commit") {
@@ -74,6 +81,7 @@ fn of_batch(batch: &Batch, status: &Status) -> Value {
         "schema_changes": Value::from_iter(batch.changes.iter().map(schema_change)),
         "retries": status.retries, "committed": status.committed, "count": status.changes,
         "contract": status.contract, "heartbeat": status.heartbeat,
+        "history_incomplete": status.history_incomplete,
     })
 }
 

@@ -6,7 +6,7 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use highwater_client::tokio_postgres::{Client, NoTls, connect};
-use highwater_client::{Consumer, FileStore, Options};
+use highwater_client::{Begin, Consumer, FileStore, Options};
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -21,6 +21,7 @@ async fn main() -> Outcome {
     let (source, sink) = (database("SOURCE").await?, database("SINK").await?);
     let book = sink.prepare(BOOK).await?;
     let mut options = Options::new(&var("SERVER")?, "shop", &var("CONSUMER")?);
+    options.begin = Begin::snapshot();
     options.heartbeat = Duration::from_secs(1);
     let mut consumer = Consumer::open(options, FileStore::new("checkpoints")).await?;
     loop {

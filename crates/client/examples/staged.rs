@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_client::rusqlite::Connection;
 use highwater_client::tokio_postgres::{NoTls, connect};
-use highwater_client::{Change, Consumer, Options};
+use highwater_client::{Begin, Change, Consumer, Options};
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
@@ -28,7 +28,8 @@ async fn main() -> Outcome {
 }
 
 async fn stage(log: Connection) -> Outcome {
-    let options = Options::new(&var("SERVER")?, "shop", &var("CONSUMER")?);
+    let mut options = Options::new(&var("SERVER")?, "shop", &var("CONSUMER")?);
+    options.begin = Begin::snapshot();
     let mut consumer = Consumer::open(options, log).await?;
     loop {
         let batch = consumer.next().await?;

@@ -21,6 +21,8 @@ pub(crate) struct Run {
 
 #[derive(Default)]
 pub(crate) struct Assembler {
+    /// The consumer and stream, for warnings.
+    scope: String,
     whole_transactions: bool,
     accept_gaps: bool,
     max_bytes: usize,
@@ -38,7 +40,8 @@ pub(crate) struct Assembler {
 impl Assembler {
     pub(crate) fn new(options: &Options) -> Self {
         let &Options { whole_transactions, accept_gaps, max_bytes, .. } = options;
-        Self { whole_transactions, accept_gaps, max_bytes, ..Self::default() }
+        let scope = options.scope.to_string();
+        Self { scope, whole_transactions, accept_gaps, max_bytes, ..Self::default() }
     }
 
     pub(crate) fn push(&mut self, message: &str, status: &mut Status) {
@@ -87,7 +90,7 @@ impl Assembler {
         let member = |name| text(&record, name).to_owned();
         match text(&record, "op_type") {
             "" if record.get("$schema").is_some() => {}
-            "STREAM_METADATA" => status.contract = record["contract"].as_str().map(str::to_owned),
+            "STREAM_METADATA" => self.metadata(&record, status),
             "OBJECT_METADATA" => _ = self.tables.insert(member("qual_table"), record.into()),
             "CAUGHT_UP" | "HEARTBEAT" => self.heartbeat(status.heartbeat.insert(record))?,
             "COMMIT" if self.open.remove(&member("csn")) => {}
@@ -102,6 +105,18 @@ impl Assembler {
             _ => return Err(Error::Unreadable("a record has no op_type or pos".into())),
         }
         Ok(())
+    }
+
+    fn metadata(&self, record: &Value, status: &mut Status) {
+        status.contract = record["contract"].as_str().map(str::to_owned);
+        if record["begin"]["history"] == "incomplete" {
+            status.history_incomplete = true;
+            tracing::warn!(
+                "{}: retention has deleted the start of the history, so rows may be missing; \
+                 to get every row, start a new consumer with Begin::snapshot()",
+                self.scope
+            );
+        }
     }
 
     /// Handles a `GAP` record that the server sent in place of one skipped row.

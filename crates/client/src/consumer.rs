@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::assembler::{Assembler, Run};
 use crate::backoff::{Backoff, STABLE};
+use crate::options::Shard;
 use crate::socket::Socket;
 use crate::{Batch, Checkpoint, Error, Options, Status, Store};
 
@@ -19,6 +20,7 @@ const NOW: &str = "now";
 /// A named reader of one stream, which resumes from the checkpoint in its store.
 pub struct Consumer<S> {
     options: Options,
+    shard: Option<Shard>,
     store: S,
     /// The checkpoint of the last delivered batch. Its `previous` field is the position last read
     /// from the store, and its `pos` field is the position after the batch.
@@ -46,6 +48,7 @@ impl<S: Store> Consumer<S> {
         let (connection, backoff, status) = Default::default();
         Ok(Self {
             options,
+            shard: None,
             store,
             checkpoint,
             connection,
@@ -53,6 +56,16 @@ impl<S: Store> Consumer<S> {
             not_before: Instant::now(),
             status,
         })
+    }
+
+    /// Reads only share `index` of `count`, by key and counted from 0.
+    ///
+    /// Each shard needs its own consumer name. The server rejects the checkpoint of another shard.
+    #[must_use]
+    pub fn with_shard(mut self, index: u32, count: u32) -> Self {
+        self.shard = Some(Shard { index, count });
+        self.connection = None;
+        self
     }
 
     /// Waits for the batch that follows the stored checkpoint, and reconnects as needed.
@@ -129,7 +142,7 @@ impl<S: Store> Consumer<S> {
             return Err(Error::PositionUnknown);
         }
         sleep_until(self.not_before).await;
-        let socket = Socket::open(&self.options, begin).await?;
+        let socket = Socket::open(&self.options, &self.options.url(begin, self.shard)?).await?;
         if begin == NOW {
             self.checkpoint.pos = NOW.to_owned();
             self.store.save(&self.checkpoint).await?;

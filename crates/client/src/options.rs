@@ -56,21 +56,31 @@ impl Options {
         }
     }
 
-    pub(crate) fn url(&self, begin: &str) -> Result<String, Error> {
+    pub(crate) fn url(&self, begin: &str, shard: Option<Shard>) -> Result<String, Error> {
         let server = self.server.trim_end_matches('/');
         if !matches!(server.split_once("://"), Some(("ws" | "wss", _))) || server.contains('@') {
             return Err(Error::Options("server must be ws://HOST:PORT or wss://HOST:PORT"));
         }
         Ok(format!(
-            "{server}/services/v2/stream/{}?begin={}&consumer={}&heartbeat={}&onGone={}{}",
+            "{server}/services/v2/stream/{}?begin={}&consumer={}&heartbeat={}&onGone={}{}{}",
             escaped(&self.scope.stream),
             escaped(begin),
             escaped(&self.scope.consumer),
             self.heartbeat.as_secs(),
             if self.accept_gaps { "next" } else { "fail" },
             if self.whole_transactions { "&transactions=whole" } else { "" },
+            shard
+                .map(|Shard { index, count }| format!("&shard={index}/{count}"))
+                .unwrap_or_default(),
         ))
     }
+}
+
+/// One of `count` shares of a stream.
+#[derive(Clone, Copy)]
+pub(crate) struct Shard {
+    pub(crate) index: u32,
+    pub(crate) count: u32,
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.
@@ -82,7 +92,8 @@ pub(crate) fn escaped(text: &str) -> String {
     text.bytes().map(escape).collect()
 }
 
-/// The starting point of a consumer without a checkpoint.
+/// The starting point of a consumer without a checkpoint. To build a copy of a table, use
+/// [`Begin::snapshot`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Begin {
     /// Starts at the oldest retained record.
@@ -94,6 +105,12 @@ pub enum Begin {
 }
 
 impl Begin {
+    /// Starts with the current rows of the stream's tables, and continues with their changes.
+    // Not a variant, because applications match on this enum without a wildcard.
+    pub fn snapshot() -> Self {
+        Self::At("snapshot".to_owned())
+    }
+
     pub(crate) fn as_str(&self) -> &str {
         match self {
             Self::Earliest => "earliest",

@@ -33,8 +33,8 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) async fn open(options: &Options, begin: &str) -> Result<Self, Error> {
-        let request = request(options, begin)?;
+    pub(crate) async fn open(options: &Options, url: &str) -> Result<Self, Error> {
+        let request = request(options, url)?;
         let most = Some(options.max_bytes);
         let config = WebSocketConfig::default().max_message_size(most).max_frame_size(most);
         let upgrade = async {
@@ -72,8 +72,8 @@ impl Socket {
     }
 }
 
-fn request(options: &Options, begin: &str) -> Result<Request<()>, Error> {
-    let request = options.url(begin)?.into_client_request();
+fn request(options: &Options, url: &str) -> Result<Request<()>, Error> {
+    let request = url.into_client_request();
     let mut request = request.map_err(|_| Error::Options("server is not a valid address"))?;
     if let Some(Login(secret)) = &options.login {
         let value = secret.parse().ok().filter(|_| secret.is_ascii());

@@ -28,4 +28,6 @@ pub struct Status {
     /// The last heartbeat record from the server. Its `lag` field shows how far the consumer is
     /// behind.
     pub heartbeat: Option<Value>,
+    /// Whether this consumer started at `earliest` after retention had deleted records.
+    pub history_incomplete: bool,
 }

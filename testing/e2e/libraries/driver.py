@@ -9,7 +9,7 @@ import uuid
 from decimal import Decimal
 from pathlib import Path
 
-from testing.e2e.libraries.programs import python, rust, typescript
+from testing.e2e.libraries.programs import python, python_asyncio, rust, typescript
 from testing.e2e.libraries.shop import PATIENCE
 
 
@@ -64,11 +64,11 @@ class Library(unittest.TestCase):
 
 
 def in_each(tests):
-    """Returns a class of these tests for each of Rust, Python and TypeScript. `other` is the next language's probe."""
+    """Returns a class of these tests for Rust, Python, TypeScript and asyncio. `other` is another language's probe."""
     return [
         type(f"{tests.__name__}_{own.__name__}", (tests, Library), {
             "language": own.__name__, "__module__": tests.__module__,
             "command": property(lambda _, own=own: own("probe")), "other": property(lambda _, other=other: other("probe")),
         })
-        for own, other in ((rust, python), (python, typescript), (typescript, rust))
+        for own, other in ((rust, python), (python, typescript), (typescript, rust), (python_asyncio, python))
     ]  # fmt: skip

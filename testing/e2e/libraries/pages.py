@@ -6,6 +6,7 @@ from testing.support.paths import REPOSITORY
 
 DOCS = REPOSITORY / "docs"
 LIBRARY_PAGE = "how-to/client-library.md"
+RECIPES_PAGE = "how-to/client-recipes.md"
 WEBSOCKET_PAGE = "how-to/websocket-client.md"
 PROTOCOL_PAGE = "reference/stream-protocol.md"
 PAGES = [LIBRARY_PAGE, WEBSOCKET_PAGE, PROTOCOL_PAGE, "reference/client-libraries.md", "explanation/stream-proofs.md"]

@@ -1,11 +1,13 @@
 """The library in Python as the tests drive it; it speaks as `crates/client/examples/probe.rs` does."""
 
+import asyncio
 import json
 import logging
 import sys
-from contextlib import closing
+from contextlib import aclosing, closing
 
 from highwater_client import Change, Consumer, Cut, Error, FileStore, Login, Masked, Missing, Options, SqliteStore, Tls
+from highwater_client import AsyncConsumer
 from highwater_client.exact_json import dumps
 
 
@@ -17,11 +19,11 @@ def store_of(kind, place):
     return SqliteStore(place) if kind == "sqlite" else FileStore(place)
 
 
-def consumer_of(place, store=None, token=None, password=None, ca=None, certificate=None, key=None, **others):
+def consumer_of(kind, place, store=None, token=None, password=None, ca=None, certificate=None, key=None, **others):
     login = Login.bearer(token) if token else password and Login.basic("ann", password)
     options = Options(login=login, tls=Tls(ca, key and (certificate, key)), max_backoff=0.02, **others)
     print(options, file=sys.stderr)
-    return Consumer(options, store_of(store, place))
+    return kind(options, store_of(store, place))
 
 
 def obey(consumer):
@@ -32,6 +34,17 @@ def obey(consumer):
                 print(dumps(of_batch(batch, consumer.status)), flush=True)
             else:
                 consumer.commit(batch)
+                print("{}", flush=True)
+
+
+async def obey_async(consumer):
+    async with aclosing(aiter(consumer)) as batches:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            if line == "next\n":
+                batch = await anext(batches)
+                print(dumps(of_batch(batch, consumer.status)), flush=True)
+            else:
+                await consumer.commit(batch)
                 print("{}", flush=True)
 
 
@@ -50,7 +63,7 @@ def of_batch(batch, status):
         "resets": [it.resets_table for it in batch.changes], "upserts": [it.is_upsert for it in batch.changes],
         "schema_changes": [schema_change(it.schema_change) for it in batch.changes],
         "retries": status.retries, "committed": status.committed, "count": status.changes,
-        "contract": status.contract, "heartbeat": status.heartbeat,
+        "contract": status.contract, "heartbeat": status.heartbeat, "history_incomplete": status.history_incomplete,
     }  # fmt: skip
 
 
@@ -73,7 +86,10 @@ def said(cell):
 if __name__ == "__main__":
     logging.basicConfig(level=logging.DEBUG)
     try:
-        obey(consumer_of(**json.loads(sys.argv[1])))
+        if sys.argv[1] == "asyncio":
+            asyncio.run(obey_async(consumer_of(AsyncConsumer, **json.loads(sys.argv[2]))))
+        else:
+            obey(consumer_of(Consumer, **json.loads(sys.argv[1])))
     except Error as error:
         retained = getattr(error, "retained", None)
         print(dumps({"error": error.code, "oldest": retained and retained.oldest.time}), flush=True)

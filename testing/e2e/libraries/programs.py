@@ -43,10 +43,15 @@ def rust(example):
 
 def python(example):
     """The command of its counterpart."""
-    return [sys.executable, (HERE if example == "probe" else LIBRARY / "examples") / f"{example}.py"]
+    return [sys.executable, (HERE if example.endswith("probe") else LIBRARY / "examples") / f"{example}.py"]
+
+
+def python_asyncio(example):
+    """The command of a Python probe that uses the library's asyncio interface."""
+    return [*python(example), "asyncio"]
 
 
 def typescript(example):
     """The command of the compiled TypeScript example. HW_NODE selects a major version of Node."""
-    folder = "test" if example in ("probe", "unit") else "examples"
+    folder = "test" if example in ("probe", "live-probe", "unit") else "examples"
     return [node(os.environ.get("HW_NODE")), application() / folder / f"{example}.js"]

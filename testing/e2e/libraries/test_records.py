@@ -115,4 +115,4 @@ class Records:
         self.assertEqual([probe.take()["count"] for _ in messages], list(range(1, 31)))
 
 
-Rust, Python, TypeScript = in_each(Records)
+Rust, Python, TypeScript, Asyncio = in_each(Records)

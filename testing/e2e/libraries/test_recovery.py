@@ -24,6 +24,14 @@ class Recovery:
         self.assertEqual(probe.take()["committed"], "h")
         self.assertEqual(server.begins(), ["earliest", "a+/ &", "h"])
 
+    def test_a_snapshot_is_requested_until_a_position_is_stored_and_the_shard_always(self):
+        server = Scripted(self, (503, {"code": "snapshot_pending"}), [[heartbeat()]], [[change("1")]], [[change("2")]])
+        probe = self.probe(server.url, begin="snapshot", shard="1/3")
+        probe.take()
+        self.assertFalse(probe.take()["history_incomplete"])
+        self.assertEqual(server.begins(), ["snapshot", "snapshot", "snapshot", "1"])
+        self.assertEqual({query["shard"] for query in server.queries}, {"1/3"})
+
     def test_what_may_pass_is_tried_again(self):
         endings = [[ending("client_slow", "now")]], [[ending("not_known_yet", "later")]]
         server = Scripted(self, (503, {}), (502, "a proxy's"), (429, {}), [], *endings, [[change("1")]])
@@ -68,7 +76,7 @@ class Recovery:
         self.assertEqual(self.probe("ws://127.0.0.1:1", place=self.folder).error(), "store_failed")
 
 
-Rust, Python, TypeScript = in_each(Recovery)
+Rust, Python, TypeScript, Asyncio = in_each(Recovery)
 
 
 class Sqlite(unittest.TestCase):

@@ -155,7 +155,8 @@ class Programs(unittest.TestCase):
         )
         for program in self.programs:
             program.start()
-        self.await_payment(1)
+        # The programs that begin at a snapshot receive nothing until it is complete.
+        wait_until("the snapshot has started", lambda: witness.has(1))
         shop.server.kill()
         proxy.released.set()
         shop.server.start()

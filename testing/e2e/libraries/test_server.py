@@ -1,6 +1,7 @@
 """The libraries on the real server and real stores."""
 
 # suite: part=node18 only=typescript env=HW_NODE=18 full repeat
+# suite: part=libraries-asyncio only=asyncio full
 
 import base64
 import os
@@ -56,6 +57,16 @@ def payment(probe, number):
     return changes
 
 
+def current_ids(probe):
+    """Reads until the probe has caught up. Returns the ids of the payments that it received."""
+    ids = set()
+    while True:
+        batch = probe.take()
+        ids |= {record["after"]["id"] for record in batch["changes"] if "after" in record}
+        if batch["caught_up"]:
+            return ids
+
+
 class Server:
     def test_each_store_refuses_a_second_writer_and_is_read_by_the_other_library(self):
         for store, place in {"file": self.folder, "sqlite": self.folder / "db", "postgres": shop.conninfo}.items():
@@ -97,6 +108,14 @@ class Server:
 
         self.assertTrue(wait_until("the position is gone", refusal)["oldest"])
         self.assertIn("records_purged", self.probe(shop.url, accept_gaps=True).take()["gaps"])
+
+        configure_trail("segment.bytes=1073741824", "retention.bytes=-1")
+        self.assertTrue(self.probe(shop.url, consumer="late").take()["history_incomplete"])
+        if self.language != "rust":  # its probe has no tracing subscriber
+            self.assertIn("start a new consumer with begin=snapshot", (self.folder / "log").read_text())
+        shards = [self.probe(shop.url, consumer=f"shard{n}", begin="snapshot", shard=f"{n}/2") for n in range(2)]
+        expected = list(map(int, shop.sql("SELECT id FROM payments ORDER BY id;")))
+        self.assertEqual(sorted(number for probe in shards for number in current_ids(probe)), expected)
 
     def test_another_contract_is_final(self):
         shop.stream(self.name, qualityOfService="atMostOnce")
@@ -144,7 +163,7 @@ class Server:
         return f"wss://{server.http}"
 
 
-Rust, Python, TypeScript = in_each(Server)
+Rust, Python, TypeScript, Asyncio = in_each(Server)
 
 
 class Transactions(unittest.TestCase):
