@@ -70,15 +70,14 @@ class Baselines(BaselineTest):
         self.log("kept")
         self.hook("history")
         self.hook("now", begin="now")
-        self.wait("the start is stored", lambda: self.committed("-now"))
+        start = self.wait("the start is stored", lambda: self.committed("-now"))
         for number in range(4):
             self.hook(f"rows{number}", begin="snapshot")
         for number in range(4):
             self.receives(f"rows{number}", "first", "lost", "kept")
         self.assertEqual(self.trail().count("snapshot_begin"), 1)
         # The old sink's checkpoint passes the baseline, so its deletion is no loss.
-        end = self.committed("-now") + 5
-        self.wait("the SQL sink passes the baseline", lambda: self.committed() == end)
+        self.wait("the SQL sink passes the baseline", lambda: self.committed() == start + 5)
         self.assertEqual(self.fact("rows_written"), "3")
         self.expire()
         self.stop()
