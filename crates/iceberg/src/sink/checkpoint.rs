@@ -50,6 +50,7 @@ pub(super) trait Stored: Serialize + DeserializeOwned {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Defect {
     Lost,
+    Repeated,
     Unfilled,
     Skipped,
     Cascade,
@@ -60,6 +61,7 @@ impl Defect {
     pub(super) const fn text(self) -> &'static str {
         match self {
             Self::Lost => "was dropped or replaced in the target, and lacks earlier changes",
+            Self::Repeated => "may have some changes twice, because the state table was lost",
             Self::Unfilled => "may have wrong or missing values since a schema change",
             Self::Skipped => "lacks changes that were skipped",
             Self::Cascade => {
@@ -128,7 +130,7 @@ mod tests {
             "pass":"p","topic":"shop","topic_id":"i","next_offset":9,
             "last_record":{"offset":8,"timestamp":5},"generation":"0000000000000007",
             "lane_marks":{"pg":["0/1",2,0]},"tables":{"s.t":{"table_id":"t","commits":2,
-            "is_removed":false,"is_split":false,"snapshot_from":3,"defects":{"skipped":4}}}}"#,
+            "is_removed":false,"is_split":false,"snapshot_from":3,"defects":{"repeated":1,"skipped":4}}}}"#,
         );
     }
 }

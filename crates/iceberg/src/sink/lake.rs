@@ -73,6 +73,10 @@ impl Lake {
             checkpoint.pass.clone_from(&ledger.pass);
             checkpoint.next_offset = 0;
             checkpoint.defects.values_mut().for_each(|offset| *offset = -1);
+            // The state table was lost, so the table may receive its changes a second time.
+            if checkpoint.has_rows && ledger.entry(source).commits == 0 {
+                checkpoint.defects.insert(Defect::Repeated, -1);
+            }
         }
         let last_offset = ledger.next_offset.unwrap_or(0) - 1;
         let entry = ledger.entry(source);

@@ -41,6 +41,12 @@ impl Layout {
         has_row_id: bool,
     ) -> Self {
         let columns = &mut description.columns;
+        // A description can list the columns that the source excludes from its records.
+        for hidden in description.identity.hidden.iter().filter(|hidden| hidden.is_excluded) {
+            columns.retain(|column| {
+                column.key || column.id != hidden.id || column.name != hidden.name
+            });
+        }
         if has_row_id && !columns.iter().any(|column| column.key) {
             columns.push(Column { name: ROW_ID.to_owned(), key: true, ..Column::default() });
         }

@@ -1,12 +1,16 @@
 //! Applies `ddl` records: changed columns, and tables that were renamed or dropped.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
-use highwater_connector::Dialect;
+use highwater_connector::{Dialect, TableDescription};
 
 use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
+
+const DESCRIPTION_ATTEMPTS: u32 = 20;
+const DESCRIPTION_PAUSE: Duration = Duration::from_millis(100);
 
 impl Applier {
     pub(super) fn alter(&mut self, change: Change<'_>) -> Result<()> {
@@ -25,8 +29,7 @@ impl Applier {
         {
             return Ok(());
         }
-        let description =
-            self.describe(change, Some(ddl.version))?.unwrap_or_else(|| ddl.description());
+        let description = self.description_after(change, &ddl)?;
         if ddl.actions.contains(&SchemaAction::TableDropped) {
             // The rows of a rebuilt table stay visible until its replacement has been read.
             return if description.identity.is_rebuilt || ddl.is_displaced {
@@ -48,6 +51,22 @@ impl Applier {
             }
         }
         Ok(())
+    }
+
+    /// Returns the table's new description, which unlike `ddl` names the excluded columns. A source
+    /// can write it just after the record, or only at its next start.
+    fn description_after(
+        &mut self,
+        change: Change<'_>,
+        ddl: &SchemaChange,
+    ) -> Result<TableDescription> {
+        for _ in 0..DESCRIPTION_ATTEMPTS {
+            if let Some(description) = self.describe(change, Some(ddl.version))? {
+                return Ok(description);
+            }
+            std::thread::sleep(DESCRIPTION_PAUSE);
+        }
+        Ok(ddl.description())
     }
 
     fn note_unfilled(&mut self, change: Change<'_>) {
