@@ -7,13 +7,13 @@ use std::fs::File;
 
 use uuid::Uuid;
 
-use super::name::{escape, unescape};
 use super::{Catalog, Commit, LoadedTable, TableName};
 use crate::error::{Error, Result};
 use crate::format::{PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update};
 use crate::storage::{Location, Storage, if_found};
 
 pub(super) const LOCK_FILE: &str = ".highwater.lock";
+const MAX_HINT_ATTEMPTS: usize = 5;
 
 pub(super) struct FileCatalog {
     pub(super) storage: Storage,
@@ -91,7 +91,7 @@ impl FileCatalog {
         if !self.storage.publish(&metadata_location, serde_json::to_vec(&metadata)?.into())? {
             return Ok(None);
         }
-        let versions = self.update_hint(name, number)?;
+        let versions = self.update_hint(name)?;
         // S3 has no lock, so a stalled writer can recreate a version that was already removed.
         if versions.last().is_none_or(|newest| *newest > number + PREVIOUS_VERSIONS) {
             return Err(overtaken(name));
@@ -105,33 +105,20 @@ impl FileCatalog {
         Ok(Some(LoadedTable { name: name.clone(), metadata, metadata_location }))
     }
 
-    /// Writes the hint, and corrects it if a newer version exists. Returns all versions.
-    fn update_hint(&self, name: &TableName, number: usize) -> Result<Vec<usize>> {
-        // Several readers reject a hint that ends with a line break.
-        let write =
-            |number: usize| self.storage.replace(&self.hint_file(name), number.to_string().into());
-        write(number)?;
-        let versions = self.versions(name)?;
-        if let Some(newest) = versions.last().filter(|newest| **newest != number) {
-            write(*newest)?;
+    /// Points the hint at the newest version, and returns all versions.
+    fn update_hint(&self, name: &TableName) -> Result<Vec<usize>> {
+        let mut written = None;
+        // On S3, a slow write can replace a newer writer's hint, so each write is checked.
+        for _ in 0..MAX_HINT_ATTEMPTS {
+            let versions = self.versions(name)?;
+            let Some(&newest) = versions.last().filter(|newest| written != Some(**newest)) else {
+                return Ok(versions);
+            };
+            // Several readers reject a hint that ends with a line break.
+            self.storage.replace(&self.hint_file(name), newest.to_string().into())?;
+            written = Some(newest);
         }
-        Ok(versions)
-    }
-
-    fn hint(&self, name: &TableName) -> Result<Option<usize>> {
-        let text = if_found(self.storage.read(&self.hint_file(name)))?;
-        Ok(text.and_then(|text| std::str::from_utf8(&text).ok()?.parse().ok()))
-    }
-
-    /// Deletes the current version last, so that an interruption does not revive an older one.
-    fn remove(&self, name: &TableName) -> Result<()> {
-        self.storage.delete(&self.hint_file(name))?;
-        for number in self.versions(name)? {
-            let file = self.version_file(name, number);
-            self.storage.delete(&file)?;
-            self.storage.sync_deletion(&file)?;
-        }
-        Ok(())
+        Err(overtaken(name))
     }
 
     /// Rejects an S3 server that ignores `If-None-Match`, on which commits could be lost.
@@ -145,13 +132,6 @@ impl FileCatalog {
             return Err(Error::Rejected(format!("{}: {what}", self.warehouse)));
         }
         Ok(())
-    }
-
-    fn subfolders(&self, folder: &str) -> Result<Vec<String>> {
-        let folders = self.storage.children(folder)?.folders;
-        let mut names: Vec<_> = folders.iter().filter_map(|folder| unescape(folder)).collect();
-        names.sort();
-        Ok(names)
     }
 }
 
@@ -171,12 +151,10 @@ impl Catalog for FileCatalog {
     fn load(&self, name: &TableName) -> Result<Option<LoadedTable>> {
         let Some(current) = self.current(name)? else { return Ok(None) };
         // After a crash between a commit and its hint, most readers would see old rows.
-        if self.hint(name)? != Some(current.number) {
+        let hint = if_found(self.storage.read(&self.hint_file(name)))?;
+        if hint.is_none_or(|hint| hint != current.number.to_string()) {
             let _lock = self.lock()?;
-            let newest = self.versions(name)?.pop().ok_or_else(|| overtaken(name))?;
-            if self.hint(name)? != Some(newest) {
-                self.update_hint(name, newest)?;
-            }
+            self.update_hint(name)?;
         }
         Ok(Some(current.table))
     }
@@ -222,52 +200,15 @@ impl Catalog for FileCatalog {
         })
     }
 
-    fn namespaces(&self) -> Result<Vec<String>> {
-        self.subfolders(&self.warehouse)
-    }
-
-    fn list(&self, namespace: &str) -> Result<Vec<TableName>> {
-        let mut tables = Vec::new();
-        for name in self.subfolders(&format!("{}/{}", self.warehouse, escape(namespace)))? {
-            let name = TableName::new(namespace, name);
-            match self.versions(&name) {
-                Ok(versions) if !versions.is_empty() => tables.push(name),
-                // The folder of a dropped table, or of another catalog's table.
-                Ok(_) | Err(Error::Invalid(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(tables)
-    }
-
-    fn rename(&self, from: &TableName, to: &TableName) -> Result<()> {
-        let lock = self.lock()?;
-        let Some(source) = self.current(from)?.filter(|_| from != to) else {
-            drop(lock);
-            return self.load_existing(to).map(drop);
-        };
-        let (mut number, mut metadata) = (source.number, source.table.metadata);
-        if let Some(target) = self.current(to)? {
-            let is_alias = Location::same(&metadata.location, &target.table.metadata.location);
-            if is_alias || target.table.metadata.table_uuid != metadata.table_uuid {
-                return Err(Error::Rejected(format!(
-                    "table {from} cannot be renamed, because table {to} exists"
-                )));
-            }
-            // An interrupted rename left both names. Either may have had commits since.
-            number = target.number;
-            if target.table.metadata.last_sequence_number >= metadata.last_sequence_number {
-                metadata = target.table.metadata;
-            }
-        }
-        metadata.location = to.folder(&self.warehouse);
-        metadata.metadata_log.clear();
-        self.publish(to, number + 1, metadata)?.ok_or_else(|| overtaken(to))?;
-        self.remove(from)
-    }
-
+    /// Deletes the current version last, so that an interruption does not revive an older one.
     fn drop_table(&self, name: &TableName) -> Result<()> {
         let _lock = self.lock()?;
-        self.remove(name)
+        self.storage.delete(&self.hint_file(name))?;
+        for number in self.versions(name)? {
+            let file = self.version_file(name, number);
+            self.storage.delete(&file)?;
+            self.storage.sync_deletion(&file)?;
+        }
+        Ok(())
     }
 }

@@ -66,13 +66,6 @@ pub(crate) trait Catalog: Send + Sync {
         updates: &[Update],
     ) -> Result<Commit>;
 
-    fn namespaces(&self) -> Result<Vec<String>>;
-
-    fn list(&self, namespace: &str) -> Result<Vec<TableName>>;
-
-    /// Renames a table without moving its files. An interrupted rename can be repeated.
-    fn rename(&self, from: &TableName, to: &TableName) -> Result<()>;
-
     /// Removes a table if it exists, but not its data files or manifests.
     fn drop_table(&self, name: &TableName) -> Result<()>;
 

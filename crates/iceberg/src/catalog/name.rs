@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use percent_encoding::percent_decode_str;
-
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct TableName {
     pub(crate) namespace: String,
@@ -39,11 +37,4 @@ pub(super) fn escape(name: &str) -> String {
         }
     }
     if escaped.is_empty() { "~".to_owned() } else { escaped }
-}
-
-/// Reverses [`escape`]. Returns `None` for a segment that it cannot have produced.
-pub(super) fn unescape(segment: &str) -> Option<String> {
-    let encoded = segment.trim_end_matches('~').replace('~', "%");
-    let name = percent_decode_str(&encoded).decode_utf8().ok()?;
-    (escape(&name) == segment).then(|| name.into_owned())
 }

@@ -6,15 +6,12 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::login::url_encode;
-use super::name::{escape, unescape};
+use super::name::escape;
 use super::rest_client::{Reply, RestClient};
 use super::{Catalog, Commit, LoadedTable, TableName};
 use crate::error::{Error, Result};
 use crate::format::{PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update};
 use crate::storage::{Storage, base_url};
-
-/// The limit for the pages of one listing.
-const MAX_PAGES: usize = 10_000;
 
 pub(super) struct RestCatalog {
     client: RestClient,
@@ -76,29 +73,6 @@ impl RestCatalog {
             self.client.send(&Method::POST, &format!("{}/namespaces", self.base), Some(&body))?;
         if reply.status == StatusCode::CONFLICT { Ok(()) } else { reply.success().map(drop) }
     }
-
-    /// Collects the name at `pointer` in each item of the array `member`, from all pages.
-    fn names(&self, url: &str, member: &str, pointer: &str) -> Result<Vec<String>> {
-        let (mut names, mut page_url) = (Vec::new(), url.to_owned());
-        for _ in 0..MAX_PAGES {
-            let reply = self.client.send(&Method::GET, &page_url, None)?;
-            if reply.status == StatusCode::NOT_FOUND && page_url == url {
-                return Ok(names);
-            }
-            let page: Value = reply.json()?;
-            let items = page[member].as_array().into_iter().flatten();
-            names.extend(items.filter_map(|item| unescape(item.pointer(pointer)?.as_str()?)));
-            match page["next-page-token"].as_str() {
-                None | Some("") => return Ok(names),
-                Some(token) => page_url = format!("{url}?pageToken={}", url_encode(token)),
-            }
-        }
-        Err(Error::Rejected(format!("the listing {url} has more than {MAX_PAGES} pages")))
-    }
-}
-
-fn identifier(name: &TableName) -> Value {
-    json!({"namespace": [escape(&name.namespace)], "name": escape(&name.name)})
 }
 
 fn loaded(name: &TableName, reply: Reply) -> Result<LoadedTable> {
@@ -169,11 +143,13 @@ impl Catalog for RestCatalog {
         updates: &[Update],
     ) -> Result<Commit> {
         let name = &base.name;
+        let identifier =
+            json!({"namespace": [escape(&name.namespace)], "name": escape(&name.name)});
         let assertions: Vec<_> = requirements.iter().map(Requirement::to_json).collect();
         let actions: Vec<_> =
             updates.iter().flat_map(|update| update.to_json(&base.metadata)).collect();
         let body =
-            json!({"identifier": identifier(name), "requirements": assertions, "updates": actions});
+            json!({"identifier": identifier, "requirements": assertions, "updates": actions});
         let added = updates.iter().rev().find_map(|update| match update {
             Update::AddSnapshot(snapshot) => Some(snapshot.snapshot_id),
             _ => None,
@@ -206,30 +182,6 @@ impl Catalog for RestCatalog {
                 reply.success().map(|_| Commit::Conflict)
             }
             Ok(_) => Ok(Commit::Conflict),
-        }
-    }
-
-    fn namespaces(&self) -> Result<Vec<String>> {
-        self.names(&format!("{}/namespaces", self.base), "namespaces", "/0")
-    }
-
-    fn list(&self, namespace: &str) -> Result<Vec<TableName>> {
-        let names =
-            self.names(&(self.namespace_url(namespace) + "/tables"), "identifiers", "/name")?;
-        Ok(names.into_iter().map(|name| TableName::new(namespace, name)).collect())
-    }
-
-    fn rename(&self, from: &TableName, to: &TableName) -> Result<()> {
-        self.ensure_namespace(&to.namespace)?;
-        let body = json!({"source": identifier(from), "destination": identifier(to)});
-        let reply = self.client.send(
-            &Method::POST,
-            &format!("{}/tables/rename", self.base),
-            Some(&body),
-        )?;
-        match reply.success() {
-            Err(error) if self.load(from)?.is_some() || self.load(to)?.is_none() => Err(error),
-            _ => Ok(()),
         }
     }
 

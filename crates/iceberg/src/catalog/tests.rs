@@ -92,33 +92,24 @@ fn a_load_finishes_a_commit_that_crashed_after_its_link() {
 #[test]
 fn odd_names_get_folders_of_their_own() {
     let lake = Lake::new();
-    let mut names = ["", ".", "..", "../x", "a b", "a~20b", "a%20b", "~", "é表", "a\0#?"];
-    names.sort_unstable();
-    let created = names.map(|name| lake.create(name).name);
-    assert_eq!(lake.catalog.list("n").unwrap(), created);
-    assert_eq!(lake.catalog.namespaces().unwrap(), ["n"]);
+    let names = ["", ".", "..", "../x", "a b", "a~20b", "a%20b", "~", "é表", "a\0#?"];
+    for name in names {
+        lake.create(name);
+    }
+    assert_eq!(fs::read_dir(lake.path("n")).unwrap().count(), names.len());
     assert!(lake.path("n/~2e~2e~2fx").is_dir() && lake.path("n/é表").is_dir());
 }
 
 #[test]
-fn a_rename_can_be_repeated_and_replaces_no_table() {
+fn a_commit_does_not_reach_a_dropped_or_recreated_table() {
     let lake = Lake::new();
-    let (old, other, new) = (lake.create("old"), lake.create("other"), TableName::new("n", "new"));
-    assert!(lake.catalog.rename(&old.name, &other.name).is_err());
-    let version = lake.path("n/old/metadata/v1.metadata.json");
-    let content = fs::read(&version).unwrap();
-    lake.catalog.rename(&old.name, &new).unwrap();
-    // A crash left both names, and the next owner committed to the old one.
-    fs::write(version, content).unwrap();
-    assert!(lake.append(&old));
+    let dropped = lake.create("t");
     for _ in 0..2 {
-        lake.catalog.rename(&old.name, &new).unwrap();
-        lake.catalog.drop_table(&other.name).unwrap();
+        lake.catalog.drop_table(&dropped.name).unwrap();
     }
-    assert_eq!(lake.catalog.list("n").unwrap(), [new]);
-    assert_eq!(lake.create("new").metadata.snapshots.len(), 1);
-    lake.create("other");
-    assert!(!lake.append(&other));
+    assert!(!lake.append(&dropped));
+    lake.create("t");
+    assert!(!lake.append(&dropped));
 }
 
 #[test]

@@ -14,13 +14,13 @@ mod tests;
 mod update;
 
 pub(crate) use manifest::{
-    Content, DELETE_FILE_PATH_ID, DELETE_POS_ID, DataFile, EncodedManifest, ManifestEntry,
-    NewManifest, Status, decode_manifest, encode_manifest,
+    Content, DELETE_FILE_PATH_ID, DELETE_POS_ID, DataFile, ManifestEntry, NewManifest, Status,
+    decode_manifest, encode_manifest,
 };
 pub(crate) use manifest_list::{
     ManifestContent, ManifestFile, decode_manifest_list, encode_manifest_list,
 };
 pub(crate) use metadata::{PREVIOUS_VERSIONS, TableMetadata};
 pub(crate) use schema::{Field, Schema, Type};
-pub(crate) use snapshot::{MAIN_BRANCH, Properties, Snapshot, SnapshotRef, now_ms};
+pub(crate) use snapshot::{MAIN_BRANCH, Properties, Snapshot, now_ms};
 pub(crate) use update::{Requirement, Update};

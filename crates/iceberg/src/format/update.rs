@@ -42,7 +42,6 @@ pub(crate) enum Update {
     AddSnapshot(Snapshot),
     RemoveSnapshots(Vec<i64>),
     SetProperties(Properties),
-    RemoveProperties(Vec<String>),
 }
 
 impl Update {
@@ -75,9 +74,6 @@ impl Update {
                 .collect(),
             Self::SetProperties(values) => {
                 vec![json!({"action": "set-properties", "updates": values})]
-            }
-            Self::RemoveProperties(keys) => {
-                vec![json!({"action": "remove-properties", "removals": keys})]
             }
         }
     }
@@ -125,9 +121,6 @@ impl TableMetadata {
                     self.remove_snapshots(&ids.iter().copied().collect())
                 }
                 Update::SetProperties(values) => self.properties.extend(values.clone()),
-                Update::RemoveProperties(keys) => {
-                    self.properties.retain(|key, _| !keys.contains(key))
-                }
             }
         }
         self

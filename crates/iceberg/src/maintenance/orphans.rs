@@ -102,7 +102,8 @@ impl References {
         if self.children.contains_key(&hash) {
             return Ok(hash);
         }
-        let manifests = decode_manifest_list(&storage.read(path)?)?;
+        let manifests =
+            decode_manifest_list(&storage.read(path)?).map_err(|error| error.context(path))?;
         let children = manifests
             .iter()
             .map(|manifest| self.read_manifest(storage, manifest))

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use highwater_connector::AllowedPaths;
 
-use super::{Children, MAX_READ_BYTES, too_large};
+use super::{MAX_READ_BYTES, too_large};
 use crate::error::{Error, Result};
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,11 +25,7 @@ pub(super) struct LocalFile {
 
 impl LocalFile {
     pub(super) fn resolve(allowed: &Arc<AllowedPaths>, path: &Path) -> Result<Self> {
-        let path = allowed.resolve(path).or_else(|denied| {
-            // `AllowedPaths` accepts only what is below its folders, but those are listed too.
-            let is_allowed_folder = allowed.resolve(&path.join(STAGING_FILE)).is_ok();
-            if is_allowed_folder { Ok(path.to_owned()) } else { Err(error(denied)) }
-        })?;
+        let path = allowed.resolve(path).map_err(error)?;
         Ok(Self { allowed: Arc::clone(allowed), path })
     }
 
@@ -108,17 +104,15 @@ impl LocalFile {
         fs::remove_file(&self.path)
     }
 
-    pub(super) fn children(&self) -> io::Result<Children> {
-        let mut children = Children::default();
+    pub(super) fn file_names(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            let is_folder = entry
-                .file_type()
-                .is_ok_and(|kind| kind.is_dir() || kind.is_symlink() && entry.path().is_dir());
-            let names = if is_folder { &mut children.folders } else { &mut children.files };
-            names.extend(entry.file_name().into_string());
+            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                names.extend(entry.file_name().into_string());
+            }
         }
-        Ok(children)
+        Ok(names)
     }
 }
 

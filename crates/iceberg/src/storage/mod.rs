@@ -40,13 +40,6 @@ pub(crate) struct Listed {
     pub(crate) location: String,
 }
 
-/// The names directly in a folder.
-#[derive(Default)]
-pub(crate) struct Children {
-    pub(crate) files: Vec<String>,
-    pub(crate) folders: Vec<String>,
-}
-
 /// A location that has passed the allow-lists.
 enum Resolved {
     Local(LocalFile),
@@ -136,20 +129,15 @@ impl Storage {
         })
     }
 
-    /// Lists a folder. A missing folder is empty.
-    pub(crate) fn children(&self, folder: &str) -> Result<Children> {
-        let children = self.at(folder, |resolved| match resolved {
-            Resolved::Local(folder) => folder.children().map_err(local::error),
-            Resolved::S3(prefix) => prefix.children(),
-        });
-        if_found(children).map(Option::unwrap_or_default)
-    }
-
-    /// Lists the files directly in a folder.
+    /// Lists the files directly in a folder. A missing folder is empty.
     pub(crate) fn list(&self, folder: &str) -> Result<Vec<Listed>> {
         let folder = folder.trim_end_matches('/');
+        let names = self.at(folder, |resolved| match resolved {
+            Resolved::Local(folder) => folder.file_names().map_err(local::error),
+            Resolved::S3(prefix) => prefix.file_names(),
+        });
         let listed = |name| Listed { location: format!("{folder}/{name}"), name };
-        Ok(self.children(folder)?.files.into_iter().map(listed).collect())
+        Ok(if_found(names)?.into_iter().flatten().map(listed).collect())
     }
 }
 

@@ -20,7 +20,6 @@ use object_store::{
     StaticCredentialProvider,
 };
 
-use super::Children;
 use super::http::{Http, block_on};
 use crate::error::{Error, Result};
 
@@ -151,13 +150,10 @@ impl Object {
         wait(self.store.delete(&self.path))
     }
 
-    pub(super) fn children(&self) -> Result<Children> {
+    pub(super) fn file_names(&self) -> Result<Vec<String>> {
         let listing = wait(self.store.list_with_delimiter(Some(&self.path)))?;
         let name = |path: &Path| path.filename().filter(|_| *path != self.path).map(str::to_owned);
-        Ok(Children {
-            files: listing.objects.iter().filter_map(|object| name(&object.location)).collect(),
-            folders: listing.common_prefixes.iter().filter_map(name).collect(),
-        })
+        Ok(listing.objects.iter().filter_map(|object| name(&object.location)).collect())
     }
 }
 

@@ -204,7 +204,8 @@ fn read_manifests(
 ) -> Result<Vec<Manifest>> {
     let Some(snapshot) = metadata.current_snapshot() else { return Ok(Vec::new()) };
     let mut manifests = Vec::new();
-    for file in decode_manifest_list(&storage.read(&snapshot.manifest_list)?)? {
+    let list = &snapshot.manifest_list;
+    for file in decode_manifest_list(&storage.read(list)?).map_err(|error| error.context(list))? {
         if let Some(index) =
             known.iter().position(|known| known.file.manifest_path == file.manifest_path)
         {

@@ -265,18 +265,6 @@ impl Catalog for Lake {
         self.catalog.create(name, schema, properties)
     }
 
-    fn namespaces(&self) -> Result<Vec<String>> {
-        self.catalog.namespaces()
-    }
-
-    fn list(&self, namespace: &str) -> Result<Vec<TableName>> {
-        self.catalog.list(namespace)
-    }
-
-    fn rename(&self, from: &TableName, to: &TableName) -> Result<()> {
-        self.catalog.rename(from, to)
-    }
-
     fn drop_table(&self, name: &TableName) -> Result<()> {
         self.catalog.drop_table(name)
     }
