@@ -29,6 +29,7 @@ pub fn entries() -> Vec<Entry> {
         highwater_data::fuzz::ENTRIES,
         highwater_database::fuzz::ENTRIES,
         highwater_http_sink::fuzz::ENTRIES,
+        highwater_iceberg::fuzz::ENTRIES,
         highwater_kafka::fuzz::ENTRIES,
         highwater_mysql::fuzz::ENTRIES,
         highwater_oracle::fuzz::ENTRIES,

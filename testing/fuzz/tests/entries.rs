@@ -35,7 +35,7 @@ fn room(name: &str) -> usize {
         // its encoding.
         "mysql-binlog" | "mysql-json" => 32 << 20,
         // A value is allocated for each node of the schema, and a short text can define many nodes.
-        "avro" => 32 << 20,
+        "avro" | "iceberg-manifest" => 32 << 20,
         _ => 1 << 20,
     }
 }

@@ -1,0 +1,127 @@
+"""Spark as a reader, and as a second writer that maintains the sink's tables."""
+
+# suite: part=iceberg/production full
+
+import atexit
+import functools
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from testing.e2e.iceberg.production import CatalogTest, ProductionTest, reference, root
+from testing.support.iceberg_servers.spark import Spark, SparkError
+
+REWRITE_ALL = ", options => map('rewrite-all', 'true')"
+
+
+@functools.cache
+def spark():
+    catalogs = {
+        "rest": {"type": "rest", "uri": reference().url},
+        "folder": {"type": "hadoop", "warehouse": f"{root()}/allowed/folder"},
+    }
+    session = Spark(root(), catalogs)
+    atexit.register(session.stop)
+    return session
+
+
+class Folder(ProductionTest):
+    def prepare_target(self):
+        self.url = f"iceberg:{root()}/allowed/folder"
+
+    def test_spark_reads_deletes_schema_changes_and_types(self):
+        columns = [
+            ("boolean", "true", "true"),
+            ("bigint", "-9223372036854775808", "-9223372036854775808L"),
+            ("real", "NaN", "float('NaN')"),
+            ("float8", "-Infinity", "double('-Infinity')"),
+            ("numeric(5, 2)", "-2.5", "-2.50"),
+            ("numeric(38, 10)", f"-{'9' * 28}.5", f"-{'9' * 28}.5"),
+            ("numeric", "1e40", f"'1{'0' * 40}'"),
+            ("date", "0001-01-01", "DATE '0001-01-01'"),
+            ("time", "24:00:00", "'24:00:00'"),
+            ("timestamp", "9999-12-31 23:59:59.999999", "TIMESTAMP_NTZ '9999-12-31 23:59:59.999999'"),
+            ("timestamptz", "1969-01-01 02:00+02", "TIMESTAMP '1969-01-01 00:00:00'"),
+            ("bytea", r"\x00ff", "X'00ff'"),
+            ("text", "é" * 90, f"'{'é' * 90}'"),
+        ]
+        values = ", ".join(f"'{text}'::{kind} AS \"c {number}\"" for number, (kind, text, _) in enumerate(columns))
+        self.sql(f"CREATE TABLE types AS SELECT 1 AS id, {values}; ALTER TABLE types ADD PRIMARY KEY (id)")
+        self.replicate()
+        self.sql("ALTER TABLE items RENAME note TO remark; ALTER TABLE items ADD note int")
+        self.change()
+        self.replicate()
+        for table in ("items", "events"):
+            self.assertTrue(self.equals_source(table, spark().sql(f"SELECT * FROM folder.{self.name}.{table}")))
+        for number, (kind, _, literal) in enumerate(columns):
+            found = spark().sql(f"SELECT id FROM folder.{self.name}.types WHERE `c {number}` = {literal}")
+            self.assertEqual(found, [{"id": 1}], kind)
+
+
+class Maintenance(CatalogTest):
+    def call(self, procedure, arguments="", table="items"):
+        return spark().sql(f"CALL rest.system.{procedure}(table => '{self.name}.{table}'{arguments})")
+
+    def assert_both_readers_agree(self):
+        self.assert_mirrored()
+        for table in ("items", "events"):
+            self.assertTrue(self.equals_source(table, spark().sql(f"SELECT * FROM rest.{self.name}.{table}")))
+
+    def test_compaction_while_rows_change(self):
+        self.replicate()
+        spark()
+
+        def compact():
+            for table in ("items", "events") * 2:
+                try:
+                    self.call("rewrite_data_files", REWRITE_ALL, table)
+                except SparkError as error:
+                    # Spark must give up if the sink has deleted from the files that it rewrites.
+                    self.assertRegex(str(error), "ValidationException|CommitFailedException")
+
+        with ThreadPoolExecutor() as pool:
+            compaction = pool.submit(compact)
+            while not compaction.done():
+                self.change()
+                time.sleep(1)
+            compaction.result()
+        self.change()
+        self.assert_both_readers_agree()
+
+    def test_maintenance_that_overtakes_a_commit(self):
+        # The sink rewrites a small table at once, which would leave no delete files for Spark.
+        self.sql("""INSERT INTO items SELECT n, 0, encode(sha512(n::text::bytea), 'hex')
+            FROM generate_series(10001, 30000) n""")
+        self.replicate("--sink-set=iceberg.request.timeout.ms=600000")
+        self.change()
+        self.assert_both_readers_agree()
+        pending, results = [], []
+
+        def rule(request):
+            if pending and self.is_commit(request, "items"):
+                results.extend(self.call(*pending.pop()))
+            return request.forward()
+
+        self.gateway.rule = rule
+        for call in (
+            ["rewrite_data_files", REWRITE_ALL],
+            ["rewrite_position_delete_files", REWRITE_ALL],
+            ["rewrite_manifests"],
+        ):
+            pending.append(call)
+            self.change()
+            self.assert_both_readers_agree()
+        data, deletes, _manifests = results
+        self.assertTrue(data["rewritten_data_files_count"] and deletes["rewritten_delete_files_count"], results)
+
+    def test_the_checkpoint_outlives_its_snapshot(self):
+        self.replicate()
+        self.change()
+        self.assert_mirrored()
+        self.server.kill()
+        self.call("rewrite_data_files", REWRITE_ALL, "events")
+        self.call("expire_snapshots", ", older_than => TIMESTAMP '2999-01-01', retain_last => 1", "events")
+        self.sql("DELETE FROM events WHERE ctid = (SELECT min(ctid) FROM events)")
+        self.change()
+        self.server.start()
+        self.replicate()
+        self.assert_both_readers_agree()
