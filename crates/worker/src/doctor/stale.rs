@@ -6,7 +6,7 @@ use highwater_connector::{CONNECTOR_NAME, Finding, Severity, StaleTable};
 use serde_json::Value;
 
 use crate::herder::Herder;
-use crate::status::State;
+use crate::status::{State, Status};
 
 /// Maximum number of tables listed in the finding.
 const NAMED: usize = 10;
@@ -17,12 +17,32 @@ const NAMED: usize = 10;
 /// comes from the source's snapshot report.
 pub(super) async fn examine(herder: &Herder, name: &str) -> Option<Finding> {
     let tasks = herder.runners.statuses(name).0.map(|(_, tasks)| tasks).unwrap_or_default();
+    if let Some(finding) = tasks.values().find_map(of_sink) {
+        return Some(finding);
+    }
     let is_running = tasks.values().any(|task| task.state == State::Running);
     let mut stale: Vec<_> = tasks.into_values().flat_map(|task| task.stale_tables).collect();
     if stale.is_empty() && !is_running {
         stale = reported(&herder.report(name, "snapshot").await.ok()?);
     }
     finding(&stale)
+}
+
+/// Returns a finding if a sink's task reports incomplete tables in its target.
+fn of_sink(task: &Status) -> Option<Finding> {
+    let fact = |wanted| task.facts.iter().find(|(name, _)| *name == wanted).map(|(_, text)| text);
+    let tables: Vec<_> =
+        fact("tables_incomplete")?.split(", ").take(NAMED).map(shell_word).collect();
+    Some(Finding::new(
+        Severity::Warning,
+        "TABLE_STALE",
+        fact("warnings")?.clone(),
+        "the target differs from the source until a snapshot of the whole table completes",
+        format!(
+            "with the source connector's name, run: highwater snapshot SOURCE {}",
+            tables.join(" ")
+        ),
+    ))
 }
 
 fn reported(report: &Value) -> Vec<StaleTable> {
