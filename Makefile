@@ -1,5 +1,5 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
-.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver
+.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -17,6 +17,7 @@ help:
 	@echo "make demo-servicenow  capture a SIMULATED ServiceNow into the log and a stream, and write back through the sink"
 	@echo "make demo-replicate  replicate one database into another, kill -9 all three, and compare the tables and"
 	@echo "                   every applied change; FROM=postgres, mysql or oracle (SIMULATED), TO=postgres or mysql"
+	@echo "make demo-iceberg  replicate a database into Iceberg tables under kill -9, and compare them with PyIceberg"
 	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
 	@echo "make test T=name   only the Rust and Python tests whose names contain this text"
 	@echo "make test-full     the same with new seeds and more cases, plus comparisons with peers, mutation tests and overload tests"
@@ -45,6 +46,7 @@ help:
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
 	@echo "make bench-console  measure the console's overview with 200 connectors, and what 20 open consoles cost capture"
 	@echo "make bench-sink    benchmark the SQL sink against Debezium's JDBC sink and psql, in the same run"
+	@echo "make bench-iceberg  benchmark the Iceberg sink against Apache's, and measure its updates, scans and memory"
 	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
 	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
 	@echo
@@ -74,6 +76,10 @@ demo-servicenow:
 demo-replicate:
 	@testing/support/install.sh $(if $(KAFKA)$(filter mysql,$(FROM) $(TO)),test)
 	@python3 -m testing.demos.replicate.replicate_demo
+
+demo-iceberg:
+	@testing/support/install.sh test
+	@python3 -m testing.demos.replicate.iceberg_demo
 
 test:
 	@testing/support/install.sh test compat
@@ -148,6 +154,9 @@ bench-console: release-build
 
 bench-sink: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.sink
+
+bench-iceberg: release-build
+	@$(RELEASE) python3 -m testing.benchmarks.iceberg.bench
 
 bench-oracle: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.oracle

@@ -20,6 +20,8 @@
 # suite: part=replicate/from-8.4 only=.Replicate.test_from_mysql mysql=8.4 full repeat
 # suite: part=replicate/from-oracle only=.Replicate.test_from_oracle full
 # suite: part=replicate/damage only=.Replicate.test_notices_damage full timeout=3600
+# suite: part=iceberg/demo only=.Iceberg.test_passes
+# suite: part=iceberg/demo-mysql only=.Iceberg.test_from_mysql full
 
 import json
 import os
@@ -152,3 +154,27 @@ class Replicate(Demo):
             code, verdict = run(f"{self.prefix}demo", DEMO_BREAK=kind)
             raised = [name for name in counters.values() if verdict.get(name)]
             self.assertEqual((code, raised), (1, [counter]), f"{kind}: {verdict}")
+
+
+class Iceberg(Demo):
+    prefix = "replicate.iceberg_"
+
+    def test_passes_and_notices_damage(self):
+        path = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="highwater-record-")), "record.json")
+        self.passes(DEMO_KEEP=str(path.parent))
+        intact = path.read_text()
+        damages = {
+            "missing": lambda target: target["last"]["clicks"].pop(),
+            "duplicates": lambda target: target["last"]["clicks"].append(target["last"]["clicks"][0]),
+            "partial_transactions": lambda target: target["states"]["accounts"][-1].pop(),
+            "out_of_order": lambda target: target["states"]["progress"].append(target["states"]["progress"][0]),
+        }
+        for counter, damage in damages.items():
+            record = json.loads(intact)
+            damage(record["target"])
+            path.write_text(json.dumps(record))
+            code, verdict = run(f"{self.prefix}compare", path)
+            self.assertEqual((code, [name for name in damages if verdict[name]]), (1, [counter]))
+
+    def test_from_mysql(self):
+        self.passes(FROM="mysql")

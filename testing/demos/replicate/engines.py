@@ -115,4 +115,24 @@ class MySqlEngine:
         self.server.stop()
 
 
+class LakeFolder:
+    """A folder for Iceberg tables, in the place of a target server."""
+
+    title = "an empty folder"
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    def start(self) -> None:
+        """Creates the folder."""
+        self.folder.mkdir()
+
+    def url(self) -> str:
+        """Returns the target for `highwater replicate`."""
+        return f"iceberg:{self.folder}"
+
+    def stop(self) -> None:
+        """Does nothing, because a folder has no process."""
+
+
 Engine = PostgresEngine | MySqlEngine

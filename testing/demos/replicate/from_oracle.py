@@ -74,7 +74,7 @@ def entries(table: str, old: Row | None, new: Row | None, transaction: str) -> I
             yield [table, image(row, KEYS[table]), sign, image(row), transaction]
 
 
-class FromOracle(Replication):
+class FromOracle(Replication[Engine]):
     """The simulator is not killed, because it keeps nothing on disk. Its calls fail with ORA errors instead."""
 
     victims = ("server", "target", "server", "target", "server")

@@ -1,6 +1,7 @@
 """The demo with PostgreSQL or MySQL as the source."""
 
 import subprocess
+from abc import abstractmethod
 from contextlib import suppress
 
 # Importing engines has put these on the path.
@@ -9,7 +10,7 @@ from testing.demos.demo import NAME, detail, say
 from testing.demos.replicate import shop
 from testing.demos.replicate.clients import Reader, Writer
 from testing.demos.replicate.engines import Engine
-from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication
+from testing.demos.replicate.replication import SINK, SINK_SETTINGS, Replication, Target
 from testing.demos.replicate.transactions import AUDITED_AFTER, DURING_SNAPSHOT, Planner
 from testing.support.postgres import DATABASE
 from testing.support.server import build
@@ -24,18 +25,22 @@ WAITING_FOR_LOCK = {
 }
 
 
-class FromShop(Replication):
-    """Runs the workload of transactions.py."""
+class ShopReplication(Replication[Target]):
+    """Runs the workload of transactions.py, whatever the target is."""
 
-    victims = ("server", "target", "blocked", "source", "server", "target", "source")
-
-    def __init__(self, folder: str, broken: str, log: str, source: Engine, target: Engine) -> None:
+    def __init__(self, folder: str, broken: str, log: str, source: Engine, target: Target) -> None:
         super().__init__(folder, broken, log, target)
         self.source = source
         self.original = shop.Copy(source, "public" if source.kind == "postgres" else DATABASE)
-        self.copy = shop.Copy(target, self.original.schema if target.kind == "postgres" else DATABASE)
         self.writer = Writer(source, Planner(self.seed, source.kind == "mysql"))
-        self.reader = Reader(self.copy)
+
+    @abstractmethod
+    def sink_settings(self) -> dict[str, str]:
+        """Returns the values for --sink-set."""
+
+    @abstractmethod
+    def last_transaction(self) -> int:
+        """Returns the number of the last transaction that the target shows."""
 
     def start_source(self) -> None:
         say("Building the binary")
@@ -48,7 +53,7 @@ class FromShop(Replication):
         say("Running highwater replicate, with kill -9 of Highwater while the snapshot is copied")
         self.writer.start()
         urls = (self.source.url(), self.target.url())
-        settings = [f"--sink-set={key}={value}" for key, value in SINK_SETTINGS.items()]
+        settings = [f"--sink-set={key}={value}" for key, value in self.sink_settings().items()]
         done = self.cli("replicate", *urls, "--name", NAME, "--tables", TABLES, *settings, "--detach")
         if done.returncode:
             raise RuntimeError(f"highwater replicate failed:\n{done.stdout}")
@@ -70,13 +75,41 @@ class FromShop(Replication):
     def commit_and_await(self, number: int) -> None:
         """Lets the writer commit up to a transaction and no further, and waits until the target has it."""
         self.writer.limit = lambda: number
+        self.wait_for(f"the target has transaction {number}", lambda: self.last_transaction() == number, every=0.1)
 
-        def has_arrived() -> bool:
-            with suppress(RuntimeError):  # The table does not exist yet.
-                return bool(self.target.run(f"SELECT n FROM {self.copy.schema}.progress WHERE id = 2") == str(number))
-            return False
+    def kill(self, victim: str) -> None:
+        """Also kills the source."""
+        if victim == "source":
+            self.note(victim)
+            self.source.crash(self.outage)
+        else:
+            super().kill(victim)
 
-        self.wait_for(f"the target has transaction {number}", has_arrived, every=0.1)
+    def stop(self) -> None:
+        self.writer.stopped.set()
+        try:
+            super().stop()
+        finally:
+            self.source.stop()
+
+
+class FromShop(ShopReplication[Engine]):
+    """Replicates the shop into another database."""
+
+    victims = ("server", "target", "blocked", "source", "server", "target", "source")
+
+    def __init__(self, folder: str, broken: str, log: str, source: Engine, target: Engine) -> None:
+        super().__init__(folder, broken, log, source, target)
+        self.copy = shop.Copy(target, self.original.schema if target.kind == "postgres" else DATABASE)
+        self.reader = Reader(self.copy)
+
+    def sink_settings(self) -> dict[str, str]:
+        return SINK_SETTINGS
+
+    def last_transaction(self) -> int:
+        with suppress(RuntimeError):  # The table does not exist yet.
+            return int(self.target.run(f"SELECT n FROM {self.copy.schema}.progress WHERE id = 2") or 0)
+        return 0
 
     def start_load(self) -> None:
         for side, tables in (("source", self.original), ("target", self.copy)):
@@ -94,11 +127,8 @@ class FromShop(Replication):
         return self.reader.applied < self.writer.committed
 
     def kill(self, victim: str) -> None:
-        """Also kills the source. The victim "blocked" is Highwater, while its sink is inside a transaction."""
-        if victim == "source":
-            self.note(victim)
-            self.source.crash(self.outage)
-        elif victim == "blocked":
+        """The victim "blocked" is Highwater, while its sink is inside a transaction."""
+        if victim == "blocked":
             # Each transaction updates this row last. The killed sink's session may outlive the restart.
             session = self.target.session()
             session.run(f"BEGIN; SELECT n FROM {self.copy.schema}.progress WHERE id = 2 FOR UPDATE;")
@@ -152,9 +182,5 @@ class FromShop(Replication):
         }
 
     def stop(self) -> None:
-        for client in (self.writer, self.reader):
-            client.stopped.set()
-        try:
-            super().stop()
-        finally:
-            self.source.stop()
+        self.reader.stopped.set()
+        super().stop()

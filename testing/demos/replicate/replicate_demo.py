@@ -35,7 +35,7 @@ def engine(kind: str, folder: Path) -> Engine:
     return PostgresEngine(folder, fsync="off") if kind == "postgres" else MySqlEngine()
 
 
-def make(folder: str, broken: str, log: str) -> Replication:
+def make(folder: str, broken: str, log: str) -> Replication[Engine]:
     """Returns the run that the environment selects."""
     target = engine(TARGET, Path(folder, "target"))
     if SOURCE == "oracle":

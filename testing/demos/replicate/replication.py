@@ -10,13 +10,13 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 # Importing engines has put these on the path.
 from testing.demos.collect import list_trail
 from testing.demos.compare import count_reappended
 from testing.demos.demo import NAME, detail, say, see_console
-from testing.demos.replicate.engines import Engine
+from testing.demos.replicate.engines import Engine, LakeFolder
 from testing.support import kafka, processes
 from testing.support.server import Server
 from testing.support.waiting import wait_until
@@ -39,14 +39,17 @@ Everything is up, and stays up until Ctrl-C:
 Try next, each in another terminal:
 """
 
+Target = TypeVar("Target", bound=Engine | LakeFolder)
 
-class Replication(ABC):
+
+class Replication(ABC, Generic[Target]):
     """One run, from the empty folder to the comparison."""
 
     # The processes that are killed after the snapshot, in this order.
     victims: tuple[str, ...]
+    comparator = "testing.demos.replicate.replicate_compare"
 
-    def __init__(self, folder: str, broken: str, log: str, target: Engine) -> None:
+    def __init__(self, folder: str, broken: str, log: str, target: Target) -> None:
         self.folder = Path(folder)
         self.broken = broken
         self.target = target
@@ -117,6 +120,7 @@ class Replication(ABC):
         time.sleep(self.rng.uniform(0, 0.2))
         self.note(victim)
         if victim == "target":
+            assert not isinstance(self.target, LakeFolder)
             self.target.crash(self.outage)
         else:
             self.server.kill()
@@ -183,9 +187,7 @@ class Replication(ABC):
         folder = Path(os.environ.get("DEMO_KEEP") or self.folder)
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "record.json").write_text(json.dumps(self.record | {"reappended": self.reappended()}))
-        return subprocess.call(
-            [sys.executable, Path(__file__).with_name("replicate_compare.py"), folder / "record.json"]
-        )
+        return subprocess.call([sys.executable, "-m", self.comparator, folder / "record.json"])
 
     def stay(self) -> None:
         """Prints what to try, and waits for the signal that ends the demo."""

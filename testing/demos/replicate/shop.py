@@ -64,6 +64,8 @@ AS_TEXT = {
         "other": "CAST({} AS CHAR)",
     },
 }
+# The types that the audit records, and their form there.
+AUDITED = {"integer": "{}", "bigint": "{}", "decimal": "{}", "date": "{}", "varchar": "md5({})", "text": "md5({})"}
 AUDIT = """
 CREATE SCHEMA IF NOT EXISTS witness;
 CREATE TABLE witness.audit (id serial PRIMARY KEY, tab text, row_key text, sign text, image text, tx bigint);
@@ -172,11 +174,10 @@ class Copy:
 def audit_insert(name: str, sign: str, cell: str, transaction: str) -> str:
     """Returns the statement that records a row by its numbers and the digests of its texts."""
     table = TABLES[name]
-    forms = {"integer": "{}", "bigint": "{}", "decimal": "{}", "date": "{}", "varchar": "md5({})", "text": "md5({})"}
     cells = {
         column: f"coalesce({form.format(cell.format(column))}, 'NULL')"
         for column, kind in table.columns.items()
-        if (form := forms.get(kind.partition("(")[0]))
+        if (form := AUDITED.get(kind.partition("(")[0]))
     }
     key, image = (
         f"CONCAT_WS(',', {', '.join(cells[it] for it in columns)})" for columns in (table.key or cells, cells)

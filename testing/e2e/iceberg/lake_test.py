@@ -61,7 +61,9 @@ class LakeTest(unittest.TestCase):
 
     def stop_sink(self) -> None:
         self.server.rest("PUT", f"/connectors/{self.sink}/stop")
-        wait_until("the sink has stopped", lambda: not self.server.rest("GET", f"/connectors/{self.sink}/status")["tasks"])
+        wait_until(
+            "the sink has stopped", lambda: not self.server.rest("GET", f"/connectors/{self.sink}/status")["tasks"]
+        )
 
     def table(self, name: str) -> Path:
         return self.lake.folder / default_schema(self.source) / name
@@ -75,5 +77,5 @@ class LakeTest(unittest.TestCase):
         self.replicate()
         schema = default_schema(self.source)
         source = compare.read(self.engine, schema, self.sql)
-        found = compare.differences(source, lake_contents.read(self.lake, schema, source.keys()))
+        found = compare.differences(source, lake_contents.read(self.lake, schema, source))
         self.assertEqual([str(difference)[:1000] for difference in found], [])

@@ -15,6 +15,7 @@ from testing.e2e.verify.engines import Schema
 from testing.support import iceberg_readers as readers
 from testing.support.packages import python_with
 from testing.support.processes import free_ports
+from testing.support.waiting import wait_until
 
 ORDERS = """CREATE TABLE orders (id int PRIMARY KEY, note text);
     INSERT INTO orders SELECT n, 'note ' || n FROM generate_series(1, 25) n;"""
@@ -63,8 +64,12 @@ class Commands(LakeTest):
         self.sql(ORDERS)
         self.replicate()
         self.assertIn(self.sink, self.cli(["status"]))
-        self.cli(["doctor", self.sink])
+        self.assertNotIn(self.sink, self.cli(["doctor"]))
         self.assertIn("Iceberg sink", self.server.text(f"/console/connectors/{self.sink}"))
+        shutil.rmtree(self.table("orders"))
+        wait_until("the doctor warns", lambda: "TABLE_STALE" in self.server.run(["doctor"]).stdout, every=0.5)
+        self.cli(re.search("highwater snapshot SOURCE.*", self.cli(["doctor"]))[0].replace("SOURCE", self.name))
+        wait_until("the warning ends", lambda: "TABLE_STALE" not in self.server.run(["doctor"]).stdout, every=0.5)
         self.lake = Lake(self.lake.folder.with_name("second"))
         self.assertIn("another trail or target", self.replicate(code=3))
 
@@ -91,7 +96,7 @@ class Long(LakeTest):
     def test_verify_knows_the_namespace_and_the_excluded_columns(self):
         self.sql(ORDERS)
         self.replicate("--set=column.exclude.list=public.orders.note", "--sink-set=iceberg.namespace=raw")
-        self.assertEqual(list(readers.describe(self.lake.tables("raw")["orders"])["columns"]), ["id"])
+        self.assertEqual(readers.rows(self.lake.tables("raw")["orders"], where="id = 1"), [{"id": 1}])
         self.assertRegex(self.verify(), "ignored +column note")
 
     def test_a_deleted_table_or_lake_is_filled_again(self):

@@ -1,6 +1,6 @@
 """`highwater replicate` into Iceberg from the SIMULATED SQL Server and Oracle."""
 
-# suite: part=iceberg/simulated full
+# suite: part=iceberg/simulated full packages=pymssql==2.4.8,confluent-kafka==2.16.1
 
 from datetime import date, datetime
 from decimal import Decimal
@@ -20,7 +20,9 @@ def replicate(url, lake, *flags):
 
 class SqlServer(SourceTest):
     def test_rows_and_changes_arrive(self):
-        columns = "id int PRIMARY KEY, note nvarchar(max), ok bit, price money, due date, at datetime2(3), raw binary(2)"
+        columns = (
+            "id int PRIMARY KEY, note nvarchar(max), ok bit, price money, due date, at datetime2(3), raw binary(2)"
+        )
         values = "N'湯', 1, -1.5, '2024-02-29', '2024-02-29 01:02:03.004', 0x00ff"
         self.table("t", columns, f"(1, {values}), (2, {values})")
         lake = Lake(shared_server().folder / "lakes/sqlserver")

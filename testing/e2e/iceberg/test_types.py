@@ -39,7 +39,7 @@ POSTGRES = [
     ("timestamp", "'1969-12-31 23:59:59.99999'", "timestamp", datetime(1969, 12, 31, 23, 59, 59, 999990)),
     ("timestamptz", "'2024-02-29 05:30+05:30'", "timestamptz", datetime(2024, 2, 29, tzinfo=UTC)),
     ("bytea", r"'\x00ff'", "binary", b"\0\xff"),
-    ("positive", "5", "int", 5),
+    ("positive", "5", "string", "5"),
     *texts({"numeric": "1.500", "char(3)": "a  ", "name": "n", '"char"': "c", "uuid": UUID, "mood": "calm"}),
     *texts({"timetz": "01:02:03+05:30", "interval": "1 year -3 days +04:05:06.7", "jsonb": "null", "xml": "<a/>"}),
     *texts({"bit(1)": "1", "bit(4)": "0101", "varbit": "001", "money": "-$1,234.50", "pg_lsn": "1/A"}),

@@ -1,6 +1,6 @@
 """Reads Iceberg tables with PyIceberg, in the form that `compare` takes."""
 
-from collections.abc import Set
+from collections.abc import Mapping
 from datetime import datetime
 
 from testing.e2e.iceberg.lake import Lake
@@ -18,13 +18,17 @@ def text(value: object, family: str) -> str | None:
     return None if value is None else decoded(str(value).encode().hex(), family)
 
 
-def read(lake: Lake, namespace: str, source_tables: Set[str]) -> dict[str, Contents]:
+def read(lake: Lake, namespace: str, source: Mapping[str, Contents]) -> dict[str, Contents]:
     """Returns the tables of a namespace, without the empty ones that dropped and renamed tables leave behind."""
     tables = {}
     for name, folder in lake.tables(namespace).items():
         about = readers.describe(folder)
         columns = {column: FAMILIES.get(kind) or kind.partition("(")[0] for column, kind in about["columns"].items()}
         rows = [{column: text(row[column], kind) for column, kind in columns.items()} for row in readers.rows(folder)]
-        if rows or name in source_tables:
-            tables[name] = Contents(about["columns"], columns, set(about["key"]), rows)
+        key = set(about["key"])
+        # Only required fields can identify a row, and Iceberg does not let an optional field become required.
+        if not key and name in source and not source[name].key <= about["required"]:
+            key = source[name].key
+        if rows or name in source:
+            tables[name] = Contents(about["columns"], columns, key, rows)
     return tables

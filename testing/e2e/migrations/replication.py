@@ -69,7 +69,7 @@ class Replication:
         source_schema = default_schema(self.source)
         source = compare.read(self.source.engine, source_schema, self.source.run)
         if isinstance(self.target, Lake):
-            target = lake_contents.read(self.target, source_schema, source.keys())
+            target = lake_contents.read(self.target, source_schema, source)
         else:
             target_schema = source_schema if self.target.engine == "postgres" else self.target.name
             target = compare.read(self.target.engine, target_schema, self.target.run)

@@ -14,6 +14,8 @@ import subprocess
 import sys
 import tempfile
 
+from testing.support.iceberg_readers import PYICEBERG
+from testing.support.packages import python_with
 from testing.support.processes import free_ports
 from testing.support.paths import REPOSITORY
 from testing.support.server import built
@@ -115,6 +117,8 @@ def follow(page, postgres_port, postgres_folder):
         found = steps(file.read())
     with tempfile.TemporaryDirectory(prefix="hw-tutorial-") as folder:
         shell = environment(folder, postgres_port, postgres_folder)
+        if page == "iceberg.md":
+            shell["PATH"] = os.path.dirname(python_with(PYICEBERG)) + os.pathsep + shell["PATH"]
         printed, code = run([block for block, _ in found], folder, shell)
         failed = compare(found, printed, code)
         if failed and os.path.exists(log := os.path.join(folder, "server.log")):

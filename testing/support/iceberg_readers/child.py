@@ -49,6 +49,7 @@ def describe(table: str, properties: dict[str, str]) -> dict[str, Any]:
     files = [entry.data_file for manifest in manifests for entry in manifest.fetch_manifest_entry(loaded.io)]
     return {
         "columns": {field.name: str(field.field_type) for field in loaded.schema().fields},
+        "required": {field.name for field in loaded.schema().fields if field.required},
         "key": sorted(loaded.schema().identifier_field_names()),
         "properties": dict(loaded.properties),
         "snapshots": [each.snapshot_id for each in sorted(loaded.snapshots(), key=lambda each: each.sequence_number)],
@@ -64,11 +65,12 @@ def describe(table: str, properties: dict[str, str]) -> dict[str, Any]:
     }
 
 
-def timed_scan(table: str) -> dict[str, float]:
-    """Reads every column with PyIceberg, and returns the number of rows and the time that it took."""
-    began = time.monotonic()
-    count = sum(batch.num_rows for batch in load(table, {}).scan().to_arrow_batch_reader())
-    return {"rows": count, "seconds": time.monotonic() - began}
+def timed_scan(table: str, summed: str) -> dict[str, float]:
+    """Reads every column with PyIceberg. Returns the number of rows, the sum of one column, and the time."""
+    began, count, total = time.monotonic(), 0, 0
+    for batch in load(table, {}).scan().to_arrow_batch_reader():
+        count, total = count + batch.num_rows, total + (batch[summed].sum().as_py() or 0)
+    return {"rows": count, "sum": total, "seconds": time.monotonic() - began}
 
 
 def main() -> None:
