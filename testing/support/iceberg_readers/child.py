@@ -34,6 +34,8 @@ def clickhouse(table: str, where: str, properties: dict[str, str]) -> Any:
     import chdb
 
     assert not properties, "ClickHouse reads only folders here"
+    # ClickHouse opens only files below its working folder.
+    os.chdir(os.path.dirname(table))
     source = f"FROM icebergLocal('{table}') WHERE {where}" if where else f"FROM icebergLocal('{table}')"
     found = chdb.query(f"SELECT * {source} SETTINGS output_format_arrow_string_as_string = 0", "ArrowTable").to_pylist()
     # ClickHouse answers a count from the snapshot's summary.
