@@ -5,7 +5,7 @@
 import re
 import subprocess
 
-from testing.e2e.iceberg.production import BucketTest, CatalogTest
+from testing.e2e.iceberg.production import BucketTest, CatalogTest, root
 from testing.support import iceberg_readers as readers
 from testing.support.packages import python_with
 from testing.support.processes import free_ports
@@ -13,7 +13,7 @@ from testing.support.processes import free_ports
 
 class AnyTarget:
     def test_a_foreground_server_stores_no_secret_and_the_printed_lines_work(self):
-        self.url += f"{'&' if '?' in self.url else '?'}region=us-east-1"
+        self.url += "&region=us-east-1"
         http, kafka = (f"127.0.0.1:{port}" for port in free_ports(2))
         for _ in range(2):
             self.change()
@@ -32,4 +32,7 @@ class Bucket(AnyTarget, BucketTest):
 
 
 class Catalog(AnyTarget, CatalogTest):
-    pass
+    def prepare_target(self):
+        super().prepare_target()
+        # This catalog stores its tables in a folder, which a foreground server allows only if the URL names it.
+        self.url += f"?warehouse={root()}/allowed/reference"
