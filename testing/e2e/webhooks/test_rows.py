@@ -101,8 +101,8 @@ class Rows(HttpSinkTest):
         topic = {"topics": f"{self.topic}.public.t", "consumer.override.metadata.max.age.ms": "200"}
         self.create(topic | {"http.masks": '[{"column": "id"}]'})
         self.expect("first")
-        self.sql("ALTER TABLE t RENAME id TO k; UPDATE t SET k = 'hidden'; UPDATE t SET k = 'hidden2', note = 'last'")
-        self.expect("last")
+        self.sql("ALTER TABLE t RENAME id TO k; UPDATE t SET k = 'hidden'; UPDATE t SET k = 'hidden2', note = 'done'")
+        self.expect('"note": "done"')
         self.assertIn(({"k": "****"}, None), [(record["key"], record["value"]) for record in self.receiver.accepted()])
         self.assertNotIn("hidden", repr(self.receiver.requests))
 

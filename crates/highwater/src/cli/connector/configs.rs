@@ -101,7 +101,8 @@ pub(crate) async fn reconfigure<'a>(
     let watch = Watch::before_change(api, name, wait, is_restarted).await;
     let path = format!("/connectors/{}/config", segment(name));
     let info = api.call(method, &path, Some(body)).await?;
-    if info["config"]["transforms"].is_string() {
+    if ["transforms", "http.rules", "http.masks"].iter().any(|key| info["config"][key].is_string())
+    {
         // Only for its warnings, which the restarted tasks may not have yet.
         drop(check(api, name, &info["config"], false).await);
     }
