@@ -338,7 +338,7 @@ mod tests {
             (DEAD_LETTERS, "dead"),
             (DEAD_LETTER_REPLICAS, "3"),
         ]);
-        let SinkSettings { consumer, dead_letters } = settings.unwrap();
+        let SinkSettings { consumer, dead_letters, .. } = settings.unwrap();
         assert_eq!((consumer.group.as_str(), consumer.reset), ("g", OffsetReset::None));
         assert_eq!(consumer.instance_id.as_deref(), Some("node-2"));
         assert_eq!(consumer.max_poll_records, 7);
