@@ -23,6 +23,7 @@ const CRATES: &[&str] = &[
     "highwater_database",
     "highwater_file",
     "highwater_http_sink",
+    "highwater_iceberg",
     "highwater_kafka",
     "highwater_log",
     "highwater_mysql",
