@@ -221,6 +221,9 @@ fn configuration_reference_matches_the_code() {
     let fresh = with_section(&fresh, "servicenow keys", &table(&reading[..shared]));
     let fresh = with_section(&fresh, "servicenow source keys", &table(&reading[shared..]));
     let fresh = with_section(&fresh, "servicenow sink keys", &table(&writing[shared..]));
+    let no_urls = highwater_iceberg::Allowed::new(allowed.clone(), |_| Err(String::new()));
+    let iceberg = highwater_iceberg::IcebergSink::new(no_urls);
+    let fresh = with_section(&fresh, "iceberg sink keys", &table(iceberg.config().keys()));
     let sink = highwater_file::FileSinkConnector::new(allowed);
     let fresh = with_section(&fresh, "file source keys", &table(source.config().keys()));
     let fresh = with_section(&fresh, "file sink keys", &table(sink.config().keys()));
