@@ -26,6 +26,13 @@ pub(crate) struct Definition {
     pub(crate) has_key: bool,
 }
 
+impl Definition {
+    /// Returns the table's name in the database's only schema.
+    pub(crate) fn qualified_name(&self) -> highwater_cdc::source::QualifiedName {
+        highwater_cdc::source::QualifiedName::new("main", &self.name)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
     Insert,

@@ -121,7 +121,7 @@ impl Settings {
     }
 
     fn captured(&self, client: &Client) -> Vec<QualifiedName> {
-        let names = client.lock().tables().into_iter().map(|table| name_of(&table));
+        let names = client.lock().tables().into_iter().map(|table| table.qualified_name());
         names.filter(|name| self.tables.accepts(&name.plain())).collect()
     }
 
@@ -133,12 +133,8 @@ impl Settings {
             Action::Truncate => self.shared.skipped.truncate,
             Action::Define(_) => false,
         };
-        !is_skipped && self.tables.accepts(&name_of(table).plain())
+        !is_skipped && self.tables.accepts(&table.qualified_name().plain())
     }
-}
-
-fn name_of(table: &Definition) -> QualifiedName {
-    QualifiedName::new("main", &table.name)
 }
 
 fn cells(row: &Values) -> Vec<Cell<'_>> {
@@ -346,7 +342,7 @@ impl Example {
             is_nullable: index > 0,
             is_key: index == 0 && table.has_key,
         };
-        let (name, settings) = (name_of(table), Arc::clone(&self.context.settings));
+        let (name, settings) = (table.qualified_name(), Arc::clone(&self.context.settings));
         let table = CatalogTable {
             names: [&settings.database, &name.schema, &name.table],
             identity: TableIdentity { id: Some(table.id.to_string()), ..TableIdentity::default() },
@@ -359,7 +355,8 @@ impl Example {
     /// Delivers a chunk at its place in the log: after the changes that it contains, and before the others.
     async fn deliver_chunk(&mut self, mut job: Job<Cursor>, page: Page) -> Result<()> {
         self.deliver_until(page.commits).await?;
-        let (name, table) = (name_of(&page.table), self.describe(&page.table)?.schema);
+        let name = page.table.qualified_name();
+        let table = self.describe(&page.table)?.schema;
         let (context, source) = (&mut self.context, Transaction(page.commits - 1));
         let mut stamp = Stamp::new(format!("{source}/{:020}", now_us()));
         let (point, position) = (source.to_string(), context.position());
