@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{
@@ -10,20 +11,26 @@ use highwater_connector::{
 };
 
 use crate::catalog::Allowed;
-use crate::settings::{self, Settings};
+use crate::settings::{self, ClusterLookup, Settings};
 use crate::sink::{IcebergTask, move_offset};
 
 /// The Iceberg sink plugin.
 pub struct IcebergSink {
     allowed: Allowed,
     cache: PathBuf,
+    cluster: Option<ClusterLookup>,
     definition: ConfigDef,
 }
 
 impl IcebergSink {
     /// Creates a sink that uses only the folders and URLs that the server's operator allows.
     pub fn new(allowed: Allowed) -> Self {
-        Self { allowed, cache: std::env::temp_dir(), definition: settings::definition() }
+        Self {
+            allowed,
+            cache: std::env::temp_dir(),
+            cluster: None,
+            definition: settings::definition(),
+        }
     }
 
     /// Keeps key indexes and unfinished files in `folder` instead of the system's temporary folder.
@@ -32,11 +39,24 @@ impl IcebergSink {
         Self { cache: folder, ..self }
     }
 
+    /// Ties the tables to the server's cluster, so that a connector of the same name elsewhere cannot
+    /// overwrite them. `lookup` returns the cluster's id, and may block.
+    #[must_use]
+    pub fn with_cluster(
+        self,
+        lookup: impl Fn() -> Result<String, String> + Send + Sync + 'static,
+    ) -> Self {
+        Self { cluster: Some(Arc::new(lookup)), ..self }
+    }
+
     pub(crate) fn settings(&self, config: &Config) -> Result<Settings, ConnectorError> {
-        Settings::read(config, &self.allowed, &self.cache).map_err(|Problem { key, message }| {
+        let read = Settings::read(config, &self.allowed, &self.cache);
+        let mut settings = read.map_err(|Problem { key, message }| {
             let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
             ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
-        })
+        })?;
+        settings.cluster.clone_from(&self.cluster);
+        Ok(settings)
     }
 }
 

@@ -14,7 +14,7 @@ use crate::data::Value;
 use crate::error::Error;
 use crate::format::Type;
 use crate::settings::{self, Settings};
-use crate::sink::{Ledger, Origin};
+use crate::sink::{Ledger, Origin, decimal_text};
 use crate::table::scan;
 
 type Result<T> = std::result::Result<T, ConnectorError>;
@@ -48,6 +48,8 @@ pub struct InspectedColumn {
 pub struct CommittedState {
     /// All tables have the effects of the records before this offset.
     pub next_offset: u64,
+    /// The id of the cluster whose sink writes the tables.
+    pub cluster: Option<String>,
     /// The source tables that the sink knows, each with the reason why it needs a snapshot, if any.
     pub tables: BTreeMap<String, Option<&'static str>>,
 }
@@ -95,6 +97,7 @@ impl Inspector {
         let tables = ledger.tables.iter().filter(|(_, entry)| !entry.is_removed);
         Ok(CommittedState {
             next_offset: ledger.next_offset.map_or(0, i64::unsigned_abs),
+            cluster: ledger.clusters.last().cloned(),
             tables: tables.map(|(source, entry)| (source.clone(), entry.defect())).collect(),
         })
     }
@@ -183,8 +186,11 @@ fn text(value: &Value, kind: &Type) -> Option<String> {
         }
         (Value::Integer(number), _) => number.to_string(),
         (Value::Float(number), _) => number.to_string(),
-        (Value::Decimal(unscaled), Type::Decimal { scale, .. }) => {
-            decimal(*unscaled, *scale as usize)
+        (Value::Decimal(unscaled), Type::Decimal { scale: scale @ 1.., .. }) => {
+            decimal_text(*unscaled, *scale as usize)
+                .trim_end_matches('0')
+                .trim_end_matches('.')
+                .to_owned()
         }
         (Value::Decimal(unscaled), _) => unscaled.to_string(),
         (Value::Bytes(bytes), Type::String) => String::from_utf8_lossy(bytes).into_owned(),
@@ -196,14 +202,4 @@ fn text(value: &Value, kind: &Type) -> Option<String> {
                 .collect()
         }
     })
-}
-
-fn decimal(unscaled: i128, scale: usize) -> String {
-    let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    let sign = if unscaled < 0 { "-" } else { "" };
-    match fraction.trim_end_matches('0') {
-        "" => format!("{sign}{whole}"),
-        fraction => format!("{sign}{whole}.{fraction}"),
-    }
 }

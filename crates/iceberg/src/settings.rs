@@ -1,6 +1,7 @@
 //! The sink's configuration keys, and the names of its tables.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_connector::Importance::{Low, Medium};
@@ -15,7 +16,8 @@ pub(crate) const NAMESPACE: &str = "iceberg.namespace";
 pub(crate) const STRING_COLUMNS: &str = "iceberg.string.columns";
 pub(crate) const UNFIT_VALUES: &str = "iceberg.unfit.values";
 pub(crate) const TRUNCATE_TIMES: &str = "time.truncate.enabled";
-const STATE_NAMESPACE: &str = "iceberg.state.namespace";
+pub(crate) const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
+pub(crate) const STATE_NAMESPACE: &str = "iceberg.state.namespace";
 const WRITE_MODE: &str = "write.mode";
 const DELETE_MODE: &str = "iceberg.delete.mode";
 const INTERVAL: &str = "iceberg.commit.interval.ms";
@@ -34,6 +36,9 @@ const KEYS: &[ConfigKey] = &keys! {
     NAMESPACE: Text, Some(""), Medium;
     /// Namespace of the table that holds the connector's checkpoint.
     STATE_NAMESPACE: Text, Some("highwater"), Low;
+    /// Id of another cluster, whose connector of the same name wrote the tables. The sink takes
+    /// them over, and the other connector stops.
+    REPLACED_CLUSTER: Text, Some(""), Low;
     /// `mirror` keeps each table equal to its source. `history` appends one row for each change.
     WRITE_MODE: Choice(&["mirror", "history"]), Some("mirror"), Medium;
     /// `position` writes position delete files. `rewrite` replaces each data file that loses a row,
@@ -73,9 +78,14 @@ pub(crate) struct Rules {
     pub(crate) nulls_unfit: bool,
 }
 
+/// A blocking function that returns the id of the server's cluster, or the reason why it cannot.
+pub(crate) type ClusterLookup = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
+
 /// The sink's validated configuration.
 pub(crate) struct Settings {
     pub(crate) connector: String,
+    pub(crate) cluster: Option<ClusterLookup>,
+    pub(crate) replaced_cluster: Option<String>,
     pub(crate) target: Target,
     pub(crate) is_history: bool,
     pub(crate) interval: Duration,
@@ -111,6 +121,8 @@ impl Settings {
         let memory_bytes = config.int(MEMORY) as usize;
         Ok(Self {
             connector: config.connector().to_owned(),
+            cluster: None,
+            replaced_cluster: config.given(REPLACED_CLUSTER).map(str::to_owned),
             is_history: config.text(WRITE_MODE) == "history",
             interval: match config.int(INTERVAL) {
                 0.. => config.millis(INTERVAL),

@@ -71,6 +71,18 @@ class Rounds(destination_test.IcebergDestination):
         self.shows("t", "1 a")
         self.has_no_warning()
 
+    def test_an_outdated_copy_in_an_earlier_namespace_is_reported(self):
+        self.trail.insert("t", id=1, note="a")
+        self.create()
+        self.settle()
+        self.stop()
+        self.trail.snapshot("t", {"id": 1, "note": "b"})
+        self.resume({"iceberg.namespace": "other"})
+        self.settle()
+        self.has_no_warning()
+        self.restart({"iceberg.namespace": "public"})
+        self.warns("public.t was dropped or replaced")
+
     def test_an_unlogged_cascade_is_reported(self):
         self.trail.describe(
             "t", "*id integer", cascades=[{"parent_id": "t", "table_id": "bag", "on_delete": "cascade"}]
@@ -125,3 +137,16 @@ class Rounds(destination_test.IcebergDestination):
         self.trail.write("u", "t", None, {"id": 1})
         self.create()
         self.shows("t", "1")
+
+    def test_an_excluded_column_does_not_return_while_a_description_is_late(self):
+        hidden = {"id": "note", "name": "note", "is_excluded": True}
+        self.trail.describe("t", "*id integer, note text", restricted=[hidden])
+        self.trail.insert("t", id=1)
+        kind = {"source_type": "integer", "json_type": "number", "nullable": False}
+        names = {"id": "id", "note": "remark", "size": "size"}
+        columns = [{"id": own, "name": name, "key": name == "id", **kind} for own, name in names.items()]
+        change = {"table": "public.t", "table_id": "t", "version": 3, "columns": columns, "actions": []}
+        self.trail.write("ddl", "t", members={"ddl": "ALTER TABLE t", "schema_change": change})
+        self.create()
+        self.settle()
+        self.assertEqual(self.rows("t"), [{"id": 1, "size": None}])

@@ -46,14 +46,17 @@ class Trail:
     def write(
         self, op: str, table: str, before: Row | None = None, after: Row | None = None, ends: bool = True, **more: Any
     ) -> None:
-        """Writes a record that ends its transaction, unless `ends` is false. `more` may have `key` and `states`."""
+        """Writes a record that ends its transaction, unless `ends` is false.
+
+        `more` may have `key`, `states`, and further `members` of the value.
+        """
         hw = {"v": 1, "g": f"{self.generation:016x}", "pos": f"{self.position:08}", "i": self.index}
         hw["tv"] = self.versions[table]
         if op in ("c", "u", "d", "t"):
             hw |= {"lane": "pg", "n": self.index + 1} if ends else {"lane": "pg"}
             self.position, self.index = (self.position + 1, 0) if ends else (self.position, self.index + 1)
         source = {"connector": self.connector, "name": self.topic, "db": "shop", "schema": "public", "table": table}
-        value = {"before": before, "after": after, "source": source, "op": op}
+        value = {"before": before, "after": after, "source": source, "op": op, **more.get("members", {})}
         self.produce(self.topic, more.get("key"), value, {"hw": hw, "hw.states": more.get("states")})
 
     def insert(self, table: str, ends: bool = True, **row: object) -> None:

@@ -13,6 +13,7 @@ from testing.e2e.iceberg.lake_test import LakeTest
 from testing.e2e.migrations.replication import drop
 from testing.e2e.verify.engines import Schema
 from testing.support import iceberg_readers as readers
+from testing.support import remedy
 from testing.support.packages import python_with
 from testing.support.processes import free_ports
 from testing.support.waiting import wait_until
@@ -116,6 +117,45 @@ class Long(LakeTest):
         self.replicate("--sink-set=iceberg.namespace=second")
         self.assertEqual(len(self.column("orders", "id")), 25)
         self.verify()
+
+    def test_another_server_with_the_same_names_overwrites_only_on_request(self):
+        self.sql(ORDERS)
+        self.replicate()
+        other = Schema.create(self.engine)
+        self.addCleanup(drop, other)
+        other.run("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (99)")
+        http, kafka = (f"127.0.0.1:{port}" for port in free_ports(2))
+        command = ["replicate", other.url(), self.lake.url(), "--until-caught-up", f"--name={self.name}"]
+        command += [f"--set=slot.name={other.name}", "--http-listen", http, "--kafka-listen", kafka]
+        command += ["--data-dir", other.name]
+        refusal = self.cli(command, 3)
+        self.assertEqual(other.run("SELECT 1 FROM pg_replication_slots WHERE database = current_database()"), "")
+        self.assertEqual(len(self.column("orders", "id")), 25)
+        self.cli([*command, "--sink-set", re.search(r"iceberg.replaced.cluster=[\w-]+", refusal)[0]])
+        self.sql("INSERT INTO orders VALUES (26)")
+
+        def failure():
+            tasks = self.server.rest("GET", f"/connectors/{self.sink}/status")["tasks"]
+            return next((task["trace"] for task in tasks if task["state"] == "FAILED"), None)
+
+        error = wait_until("the first sink stops", failure)
+        self.server.run(["connector", "patch", self.sink, "iceberg.state.namespace=elsewhere"])
+        wait_until("the table is refused too", lambda: "table public.orders belongs to" in (failure() or ""))
+        self.cli(next(remedy.steps(error, self.sink))[1])
+        self.replicate()
+        self.verify()
+        self.assertEqual(readers.rows(self.table("orders")), [{"id": 99}])
+
+    def test_a_column_that_is_excluded_later_leaves_an_idle_table(self):
+        self.sql(ORDERS)
+        self.replicate()
+        self.replicate("--set=column.exclude.list=public.orders.note")
+        wait_until("it is dropped", lambda: "note" not in readers.describe(self.table("orders"))["columns"], every=0.5)
+        self.sql("ALTER TABLE orders RENAME note TO remark; UPDATE orders SET id = 0 WHERE id = 1")
+        self.replicate()
+        self.assertEqual(readers.rows(self.table("orders"), where="id < 2"), [{"id": 0}])
+        self.replicate("--set=column.exclude.list=")
+        self.assert_mirrored()
 
     def test_a_sink_joins_an_existing_capture(self):
         self.sql(ORDERS)

@@ -36,3 +36,10 @@ class Catalog(AnyTarget, CatalogTest):
         super().prepare_target()
         # This catalog stores its tables in a folder, which a foreground server allows only if the URL names it.
         self.url += f"?warehouse={root()}/allowed/reference"
+
+    def test_a_repeated_command_replaces_only_a_secret_that_has_changed(self):
+        self.secrets = {"ICEBERG_TOKEN": "first-token"}
+        self.replicate()
+        self.assertNotIn("replacing", self.replicate())
+        self.secrets = {"ICEBERG_TOKEN": "second-token"}
+        self.assertIn("replacing iceberg.catalog.token", self.replicate())

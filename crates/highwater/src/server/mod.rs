@@ -299,7 +299,7 @@ async fn start_worker(
     if settings.apache.is_some() {
         settings.sharing.check_files()?;
     }
-    let started = Worker::start(config, plugins::configured(plugins, settings)).await;
+    let started = Worker::start(config, plugins::configured(plugins, settings, bootstrap)).await;
     started.map_err(|error| match &error {
         WorkerError::Log { source, .. } => lasting(source)
             .unwrap_or_else(|| CliError::new(Exit::Failed, "WORKER_START", error.to_string())),

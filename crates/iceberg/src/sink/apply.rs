@@ -3,6 +3,7 @@
 //! The ledger follows every record, including those that a table has already committed.
 
 mod ddl;
+mod excluded;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +53,6 @@ impl Applier {
     pub(super) fn new(lake: Lake, context: Arc<dyn SinkContext>, runtime: Handle) -> Self {
         Self {
             lake,
-
             context,
             runtime,
             descriptions: Descriptions::default(),

@@ -78,6 +78,9 @@ pub(super) type Defects = BTreeMap<Defect, i64>;
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     pub(super) connector: String,
+    /// The id of the connector's cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cluster: Option<String>,
     /// The source table's qualified name.
     pub(super) source: String,
     pub(super) is_history: bool,
@@ -119,17 +122,18 @@ mod tests {
     #[test]
     fn version_1_is_read_and_written_unchanged() {
         check::<Checkpoint>(
-            r#"{"version":1,"connector":"c","source":"s.t","is_history":false,"pass":"p",
+            r#"{"version":1,"connector":"c","cluster":"k",
+            "source":"s.t","is_history":false,"pass":"p",
             "next_offset":9,"newest_timestamp":5,"commits":2,"generation":"0000000000000007",
             "has_rows":true,"defects":{"lost":1,"unfilled":2,"cascade":3,"missed_change":4},
             "mapping":{"table_id":"t","withheld":["2"],"last_field":2,"columns":[
             {"name":"a","id":"3","field":1,"former_id":"1","string_entry":"s.t.a"}]}}"#,
         );
         check::<Ledger>(
-            r#"{"version":1,"owner":"o","began_late":true,
+            r#"{"version":1,"owner":"o","clusters":["j","k"],"began_late":true,
             "pass":"p","topic":"shop","topic_id":"i","next_offset":9,
             "last_record":{"offset":8,"timestamp":5},"generation":"0000000000000007",
-            "lane_marks":{"pg":["0/1",2,0]},"tables":{"s.t":{"table_id":"t","commits":2,
+            "lane_marks":{"pg":["0/1",2,0]},"tables":{"s.t":{"table_id":"t","copy_id":"u","commits":2,
             "is_removed":false,"is_split":false,"snapshot_from":3,"defects":{"repeated":1,"skipped":4}}}}"#,
         );
     }

@@ -4,6 +4,9 @@ use highwater_cdc::apply::PositionLost;
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
 
+use crate::catalog::TableName;
+use crate::settings::{NAMESPACE, REPLACED_CLUSTER, SOURCE_SCHEMA, STATE_NAMESPACE};
+
 pub(super) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
 pub(super) const RECORD: &str = "ICEBERG_RECORD";
@@ -36,6 +39,21 @@ pub(super) fn patch(key: &str, value: &str) -> String {
 pub(super) fn bad_record(what: impl Into<String>) -> ConnectorError {
     let remedy = format!("skip such records: {}", patch("errors.tolerance", "all"));
     ConnectorError { kind: ErrorKind::Data, ..stop(RECORD, what.into(), remedy) }
+}
+
+/// Returns the error for a table that a connector of the same name writes from cluster `other`.
+pub(super) fn other_cluster(table: &TableName, own: &str, other: &str) -> ConnectorError {
+    let what = format!(
+        "table {table} belongs to a connector of the same name in another cluster, {other}"
+    );
+    let suffix: String =
+        own.to_ascii_lowercase().chars().filter(char::is_ascii_alphanumeric).take(8).collect();
+    let remedy = format!(
+        "use other namespaces: {} {STATE_NAMESPACE}=highwater_{suffix}; or overwrite that connector's tables: {}",
+        patch(NAMESPACE, &format!("{SOURCE_SCHEMA}_{suffix}")),
+        patch(REPLACED_CLUSTER, other),
+    );
+    stop(TAKEN, what, remedy)
 }
 
 pub(super) fn not_a_trail(what: String) -> ConnectorError {

@@ -22,6 +22,17 @@ pub(super) struct Mapping {
     pub(super) last_field: i32,
 }
 
+impl Mapping {
+    /// Removes a column that is not in `key`, and returns the id of its field.
+    pub(super) fn withhold(&mut self, column: &Column, key: &[i32]) -> Option<i32> {
+        let id = column.id.clone()?;
+        let at =
+            self.columns.iter().position(|own| own.id == column.id && !key.contains(&own.field))?;
+        self.withheld.insert(id);
+        Some(self.columns.remove(at).field)
+    }
+}
+
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct MappedColumn {
     pub(super) name: String,

@@ -7,7 +7,7 @@ use highwater_cdc::apply::Applied;
 use highwater_connector::{CONNECTOR_NAME, Parent};
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
-use super::errors::{Result, TAKEN, patch, stop};
+use super::errors::{Result, TAKEN, other_cluster, patch, stop};
 use super::evolve::{Mapping, Planner};
 use super::layout::Layout;
 use super::ledger::Entry;
@@ -69,18 +69,23 @@ impl Lake {
         let checkpoint = table.as_ref().map(|table| self.own_checkpoint(source, table));
         let mut checkpoint = checkpoint.transpose()?.unwrap_or_default();
         let ledger = &mut self.state.ledger;
+        checkpoint.cluster = ledger.clusters.last().cloned();
         if checkpoint.pass != ledger.pass {
             checkpoint.pass.clone_from(&ledger.pass);
             checkpoint.next_offset = 0;
             checkpoint.defects.values_mut().for_each(|offset| *offset = -1);
-            // The state table was lost, so the table may receive its changes a second time.
-            if checkpoint.has_rows && ledger.entry(source).commits == 0 {
+            // The state table was lost or is outdated, so the table may receive its changes a second time.
+            if checkpoint.has_rows && ledger.entry(source).commits < checkpoint.commits {
                 checkpoint.defects.insert(Defect::Repeated, -1);
             }
         }
         let last_offset = ledger.next_offset.unwrap_or(0) - 1;
         let entry = ledger.entry(source);
-        if checkpoint.commits < entry.commits {
+        // A copy in a namespace that is used again can have any number of commits.
+        let copy_id = table.as_ref().map(|table| table.metadata.table_uuid.clone());
+        let is_other = entry.commits > 0 && entry.copy_id.is_some() && entry.copy_id != copy_id;
+        entry.copy_id = copy_id;
+        if is_other || checkpoint.commits < entry.commits {
             tracing::warn!(table = source, "the Iceberg table was dropped or replaced");
             entry.note(Defect::Lost, last_offset);
         } else if checkpoint.commits > entry.commits {
@@ -110,6 +115,7 @@ impl Lake {
         .plan();
         let checkpoint = Checkpoint {
             connector: connector.clone(),
+            cluster: self.state.ledger.clusters.last().cloned(),
             source: source.to_owned(),
             is_history: *is_history,
             mapping: plan.mapping,
@@ -124,6 +130,7 @@ impl Lake {
 
     /// Reads a table's checkpoint. Fails unless this connector created the table for `source`.
     fn own_checkpoint(&self, source: &str, table: &LoadedTable) -> Result<Checkpoint> {
+        let clusters = &self.state.ledger.clusters;
         let reason = match Checkpoint::read(table)? {
             None => "Highwater did not create it".to_owned(),
             Some(other) if other.connector != self.settings.connector => {
@@ -132,6 +139,13 @@ impl Lake {
             Some(other) if other.source != source => format!("it is the copy of {}", other.source),
             Some(other) if other.is_history != self.settings.is_history => {
                 "it was created with another write.mode".to_owned()
+            }
+            Some(Checkpoint { cluster: Some(other), .. })
+                if !clusters.contains(&other)
+                    && self.settings.replaced_cluster.as_ref() != Some(&other) =>
+            {
+                let own = clusters.last().map_or("", String::as_str);
+                return Err(other_cluster(&table.name, own, &other));
             }
             Some(own) => return Ok(own),
         };

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use highwater_cdc::apply::{self, Images, Members, ROW_ID, reached_keys, row_id, runs_action};
 use highwater_cdc::decode::ChangeEvent;
-use highwater_connector::{Cascade, CascadeColumn, Column, Dialect, TableDescription};
+use highwater_connector::{
+    Cascade, CascadeColumn, Column, Dialect, TableDescription, TableIdentity,
+};
 use serde_json::value::RawValue;
 
 use super::errors::{Result, bad_record};
@@ -34,6 +36,16 @@ pub(super) struct Layout {
     pub(super) key: Vec<usize>,
 }
 
+/// Returns true if the source describes a column, but leaves it out of its records.
+pub(super) fn is_excluded(table: &TableIdentity, column: &Column) -> bool {
+    !column.key
+        && table.hidden.iter().any(|hidden| {
+            hidden.is_excluded
+                && hidden.id == column.id
+                && (column.id.is_some() || hidden.name == column.name)
+        })
+}
+
 impl Layout {
     pub(super) fn new(
         mut description: TableDescription,
@@ -41,12 +53,7 @@ impl Layout {
         has_row_id: bool,
     ) -> Self {
         let columns = &mut description.columns;
-        // A description can list the columns that the source excludes from its records.
-        for hidden in description.identity.hidden.iter().filter(|hidden| hidden.is_excluded) {
-            columns.retain(|column| {
-                column.key || column.id != hidden.id || column.name != hidden.name
-            });
-        }
+        columns.retain(|column| !is_excluded(&description.identity, column));
         if has_row_id && !columns.iter().any(|column| column.key) {
             columns.push(Column { name: ROW_ID.to_owned(), key: true, ..Column::default() });
         }

@@ -16,6 +16,9 @@ use crate::settings::Settings;
 pub(crate) struct Ledger {
     /// The id of the only task that may commit.
     pub(super) owner: String,
+    /// The ids of the clusters that have written the tables. The last one owns them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) clusters: Vec<String>,
     /// The id of this pass through the topic. The offsets of different passes are unrelated.
     pub(super) pass: String,
     pub(super) topic: Option<String>,
@@ -104,6 +107,9 @@ impl Ledger {
 pub(crate) struct Entry {
     /// The id of the source table that last had the name.
     pub(super) table_id: Option<String>,
+    /// The UUID of the Iceberg table that received the commits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) copy_id: Option<String>,
     /// The table's number of commits. A table with fewer was replaced.
     pub(super) commits: u64,
     /// Whether the source table was dropped or renamed.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::text::row_data;
-use highwater_connector::{ConnectorError, Generation, LogRecord};
+use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, bad_record, patch, position_lost};
 use super::evolve::{Planner, string_entry};
-use super::layout::{Cell, Layout, Rows};
+use super::layout::{Cell, Layout, Rows, is_excluded};
 use super::ledger::Entry;
 use super::progress::Counts;
 use super::value::{Unfit, parse};
@@ -91,6 +91,26 @@ impl Mirror {
         self.checkpoint.generation = Some(generation);
         self.layout = Some(Arc::clone(layout));
         Ok(is_unfilled)
+    }
+
+    /// Drops the fields of the columns that `description` excludes. Returns true if there were any.
+    pub(super) fn drop_excluded(&mut self, description: &TableDescription) -> Result<bool> {
+        let TableDescription { identity, columns, .. } = description;
+        let (mapping, key) = (&mut self.checkpoint.mapping, self.writer.key().to_vec());
+        if mapping.table_id != identity.id {
+            return Ok(false);
+        }
+        let excluded = columns.iter().filter(|column| is_excluded(identity, column));
+        let fields: Vec<_> = excluded.filter_map(|column| mapping.withhold(column, &key)).collect();
+        if fields.is_empty() {
+            return Ok(false);
+        }
+        let mut schema = self.writer.schema().clone();
+        schema.fields.retain(|field| !fields.contains(&field.id));
+        self.writer.alter(schema, key, &[])?;
+        self.layout = None;
+        self.is_changed = true;
+        Ok(true)
     }
 
     pub(super) fn truncate(&mut self) -> Result<()> {
@@ -257,8 +277,11 @@ impl Mirror {
         newest_timestamp: i64,
     ) -> Result<()> {
         let checkpoint = &mut self.checkpoint;
-        checkpoint.next_offset = next_offset;
-        checkpoint.newest_timestamp = newest_timestamp;
+        // A dropped column can cause a commit while the table is still ahead of the ledger.
+        if next_offset > checkpoint.next_offset {
+            checkpoint.next_offset = next_offset;
+            checkpoint.newest_timestamp = newest_timestamp;
+        }
         checkpoint.commits += 1;
         checkpoint.defects.clone_from(&entry.defects);
         self.writer.commit(checkpoint.properties()?)?;

@@ -26,3 +26,4 @@ mod writer;
 pub(crate) use ledger::Ledger;
 pub(crate) use origin::Origin;
 pub(crate) use task::{IcebergTask, move_offset};
+pub(crate) use value::decimal_text;

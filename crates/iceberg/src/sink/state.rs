@@ -5,7 +5,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::checkpoint::Stored as _;
-use super::errors::{Result, interrupted};
+use super::errors::{Result, interrupted, other_cluster};
 use super::ledger::Ledger;
 use crate::catalog::Catalog;
 use crate::error::Error;
@@ -35,6 +35,18 @@ impl State {
             }
         };
         let mut ledger = Ledger::read(&table)?.unwrap_or_default();
+        if let Some(lookup) = &settings.cluster {
+            let own = lookup().map_err(interrupted)?;
+            if let Some(other) = ledger.clusters.last().filter(|other| **other != own) {
+                if settings.replaced_cluster.as_ref() != Some(other) {
+                    return Err(other_cluster(&name, &own, other));
+                }
+                ledger.move_to(None);
+                ledger.tables.clear();
+            }
+            ledger.clusters.retain(|cluster| *cluster != own);
+            ledger.clusters.push(own);
+        }
         if ledger.pass.is_empty() {
             ledger.begin_pass();
         }

@@ -76,12 +76,13 @@ impl Writer {
         while !queue.is_closed() {
             let message =
                 runtime.block_on(async { tokio::time::timeout(QUIET, queue.recv()).await });
+            let is_quiet = message.is_err();
             let outcome = match message {
                 Ok(Some(message)) => self.receive(message),
                 Ok(None) => return,
                 Err(_) => self.commit_if_due(true),
             };
-            if let Err(error) = outcome.and_then(|()| self.check()) {
+            if let Err(error) = outcome.and_then(|()| self.check(is_quiet)) {
                 return self.progress.send_modify(|progress| progress.failure = Some(error));
             }
             self.report(match self.round_began {
@@ -227,12 +228,15 @@ impl Writer {
         Ok(())
     }
 
-    fn check(&mut self) -> Result<()> {
+    fn check(&mut self, is_quiet: bool) -> Result<()> {
         if self.checked.elapsed() < self.applier.lake.settings.interval.max(CHECK_INTERVAL) {
             return Ok(());
         }
         self.report(Phase::Maintaining);
         self.applier.lake.check()?;
+        if self.applier.drop_excluded(&self.applied.marks, is_quiet && self.held.is_empty())? {
+            self.round_began.get_or_insert_with(Instant::now);
+        }
         self.checked = Instant::now();
         if self.round_began.is_none() { self.maintain() } else { Ok(()) }
     }

@@ -88,6 +88,10 @@ pub(crate) struct Validation {
     /// Whether the validation also connects to the source system and checks it.
     #[serde(default, deserialize_with = "truth")]
     connect: bool,
+    /// Whether to report if a sink has this configuration already. A client cannot tell, because it
+    /// receives masked secrets.
+    #[serde(default, deserialize_with = "truth")]
+    compare: bool,
 }
 
 pub(crate) async fn validate(
@@ -126,6 +130,10 @@ pub(crate) async fn validate(
     let keys = config_keys::of_config(plugin, &given, &herder.config.converters);
     let mut verdict = verdict(&class, &keys, &given, problems);
     if let Ok(plan) = &planned {
+        if query.compare && plan.sink().is_some() {
+            let is_stored = herder.configs().properties(&plan.name) == Some(&unmasked);
+            verdict["highwater"]["unchanged"] = json!(is_stored);
+        }
         let mut warnings = plan.warnings();
         warnings.extend(herder.sink_warnings(plan).await.into_iter().map(|warning| warning.what));
         if !warnings.is_empty() {

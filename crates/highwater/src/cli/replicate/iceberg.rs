@@ -1,5 +1,6 @@
 //! `highwater replicate` with Iceberg tables as the target.
 
+use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_http_sink::ALLOWED_URLS;
 use highwater_verify::{Engine, Listed, TableName};
@@ -9,10 +10,10 @@ use super::catch_up::POLL_INTERVAL;
 use super::copies::described_tables;
 use super::first_copy::FirstCopy;
 use super::goal::Goal;
-use super::iceberg_copies::{LakeCopies, refuse_foreign_tables};
+use super::iceberg_copies::{LakeCopies, refuse_foreign_tables, refuse_other_cluster};
 use super::launch::{self, Launch};
 use super::{Connectors, checks, evolution, iceberg_readers, name_taken, progress};
-use crate::cli::api::Api;
+use crate::cli::api::{Api, segment};
 use crate::cli::args::Cli;
 use crate::cli::args::replicate::{ReplicateArguments, SchemaLevel};
 use crate::cli::capture::plan::{Plan, TABLES, TRAIL};
@@ -65,6 +66,13 @@ pub(super) fn refuse_sql_flags(arguments: &ReplicateArguments) -> Result<(), Cli
     }
 }
 
+/// Returns true if the sink has this configuration already. Only the server can compare secrets.
+async fn is_stored(api: &Api, sink: &Value) -> Result<bool, CliError> {
+    let class = segment(sink["connector.class"].as_str().unwrap_or(CLASS));
+    let path = format!("/connector-plugins/{class}/config/validate?compare=true");
+    Ok(api.call(Method::PUT, &path, Some(sink)).await?["highwater"]["unchanged"] == true)
+}
+
 pub(super) struct Pipeline<'a> {
     pub(super) arguments: &'a ReplicateArguments,
     pub(super) plan: Plan,
@@ -101,7 +109,7 @@ impl Pipeline<'_> {
         is_foreground: bool,
     ) -> Result<(), CliError> {
         let arguments = self.arguments;
-        let stored = launch::stored_configs(api, &self.plan.name, &self.sink).await?;
+        let mut stored = launch::stored_configs(api, &self.plan.name, &self.sink).await?;
         self.adapt_source(&stored)?;
         let all =
             match launch::connect_source(self.source.as_mut(), &mut self.plan, arguments).await? {
@@ -118,8 +126,15 @@ impl Pipeline<'_> {
             .await
             .map_err(|error| self.with_target_remedy(error))?;
         let lake = self.open(&sink, is_foreground)?;
+        if let Some(lake) = &lake {
+            refuse_other_cluster(api, lake, &sink).await?;
+        }
         if let (Some(lake), Some(tables), None) = (&lake, &tables, &stored[1]) {
             refuse_foreign_tables(lake, &self.sink, tables)?;
+        }
+        if stored[1].as_ref().is_some_and(|masked| *masked != sink) && is_stored(api, &sink).await?
+        {
+            stored[1] = Some(sink.clone());
         }
         let launch = Launch {
             api,

@@ -16,8 +16,32 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, shell_word};
 use crate::record_text::printable;
 
+const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
 const MISSING: &str = "does not exist in the target";
 const LOST: &str = "lacks changes, because the target has lost the sink's checkpoint";
+
+/// Fails if a sink of the same name has written the target from another cluster. The sink checks
+/// this too, but by then the source would hold a replication slot.
+pub(super) async fn refuse_other_cluster(
+    api: &Api,
+    lake: &LakeReader,
+    sink: &Value,
+) -> Result<(), CliError> {
+    let Some(owner) = lake.state()?.cluster else { return Ok(()) };
+    if sink[REPLACED_CLUSTER] == owner || api.get("/").await?["kafka_cluster_id"] == owner {
+        return Ok(());
+    }
+    let what = format!(
+        "the target belongs to a connector {} of another server or data folder",
+        output::plain(&sink["name"])
+    );
+    let remedy = format!(
+        "to continue that pipeline, use its --url or --data-dir; to keep both, add --name NAME --sink-set {NAMESPACE}=NAME; \
+         to overwrite its tables, add --sink-set {}",
+        shell_word(&format!("{REPLACED_CLUSTER}={}", printable(owner.as_bytes())))
+    );
+    Err(checks::rejected(&what, &remedy))
+}
 
 /// Fails if the name of a table's copy belongs to a table that this sink did not create.
 pub(super) fn refuse_foreign_tables(

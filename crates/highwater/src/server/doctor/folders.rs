@@ -27,7 +27,7 @@ fn of_connectors(folder: &Path, settings: &Settings, plugins: Plugins) -> Vec<St
     let log = || Bootstrap::from(&settings.kafka_listen.to_string());
     let log = settings.apache.clone().unwrap_or_else(log);
     let config = worker_config(settings, &log, settings.http_listen);
-    let plugins = configured(plugins, settings);
+    let plugins = configured(plugins, settings, &log);
     let wrong = match highwater_worker::check_connector_files(folder, plugins, &config) {
         Ok(wrong) => wrong,
         Err(error) => return vec![said(format!("{} cannot be read: {error}", folder.display()))],

@@ -66,7 +66,11 @@ impl Applier {
             }
             std::thread::sleep(DESCRIPTION_PAUSE);
         }
-        Ok(ddl.description())
+        let (mut description, mut known) = (ddl.description(), self.newest_descriptions()?);
+        if let Some(earlier) = ddl.table_id.as_ref().and_then(|id| known.remove(id)) {
+            description.identity.hidden = earlier.identity.hidden;
+        }
+        Ok(description)
     }
 
     fn note_unfilled(&mut self, change: Change<'_>) {

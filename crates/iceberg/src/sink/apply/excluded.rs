@@ -1,0 +1,40 @@
+//! Drops the columns that a source has excluded without writing a record for their table.
+
+use std::collections::HashMap;
+
+use highwater_cdc::decode::DedupState;
+use highwater_connector::{TableDescription, schema_topic};
+
+use super::{Applier, Result};
+
+impl Applier {
+    /// Reads the newest description of each table, by the table's id.
+    pub(super) fn newest_descriptions(&self) -> Result<HashMap<String, TableDescription>> {
+        let Some(trail) = &self.lake.state.ledger.topic else { return Ok(HashMap::new()) };
+        let mut all =
+            self.runtime.block_on(self.context.table_descriptions(&schema_topic(trail)))?;
+        all.sort_by_key(|description| description.identity.revision);
+        Ok(all.into_iter().filter_map(|table| Some((table.identity.id.clone()?, table))).collect())
+    }
+
+    /// Returns true if a table has changed. Unread records can still have the column, so a
+    /// description applies only if the trail is quiet or `marks` have passed it.
+    pub(in crate::sink) fn drop_excluded(
+        &mut self,
+        marks: &DedupState,
+        is_quiet: bool,
+    ) -> Result<bool> {
+        if self.lake.settings.is_history {
+            return Ok(false);
+        }
+        let mut is_changed = false;
+        for description in self.newest_descriptions()?.values() {
+            let is_reached = is_quiet
+                || marks.lanes.values().any(|mark| mark.position > description.from_position);
+            if is_reached && let Some(mirror) = self.lake.mirrors.get_mut(&description.table) {
+                is_changed |= mirror.drop_excluded(description)?;
+            }
+        }
+        Ok(is_changed)
+    }
+}
