@@ -74,6 +74,14 @@ impl HashedRow {
     pub(crate) fn new(pair: &Pair, mut fields: Fields, has_null_for_unfit: bool) -> Self {
         let [source, target] = &pair.sides;
         fields.resize(source.columns.len(), None);
+        // A copy that stores a boolean as text spells it out, but PostgreSQL prints one letter.
+        for (field, (column, form)) in fields.iter_mut().zip(&source.columns) {
+            if let (Some(text), Kind::Boolean, Form::Text) = (field, column.kind, form)
+                && matches!(text.as_str(), "true" | "false")
+            {
+                text.truncate(1);
+            }
+        }
         let mut digests = Vec::with_capacity(fields.len());
         for (field, (column, form)) in fields.iter_mut().zip(&target.columns) {
             if let (Some(text), Form::Padded(_)) = (field.as_mut(), form) {

@@ -157,6 +157,12 @@ class Long(LakeTest):
         self.replicate("--set=column.exclude.list=")
         self.assert_mirrored()
 
+    def test_a_generated_column_is_named_and_a_boolean_as_text_is_equal(self):
+        self.sql("""CREATE TABLE t (id int PRIMARY KEY, flag bool, twice int GENERATED ALWAYS AS (id * 2) STORED);
+            INSERT INTO t VALUES (1, true), (2, false)""")
+        self.assertRegex(self.replicate("--sink-set=iceberg.string.columns=public.t.flag"), "warning.*public.t.twice")
+        self.verify()
+
     def test_a_sink_joins_an_existing_capture(self):
         self.sql(ORDERS)
         self.cli(["capture", self.source.url(), "--count=25"])

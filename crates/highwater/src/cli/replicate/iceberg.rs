@@ -10,7 +10,9 @@ use super::catch_up::POLL_INTERVAL;
 use super::copies::described_tables;
 use super::first_copy::FirstCopy;
 use super::goal::Goal;
-use super::iceberg_copies::{LakeCopies, refuse_foreign_tables, refuse_other_cluster};
+use super::iceberg_copies::{
+    LakeCopies, refuse_foreign_tables, refuse_other_cluster, warn_of_generated_columns,
+};
 use super::launch::{self, Launch};
 use super::{Connectors, checks, evolution, iceberg_readers, name_taken, progress};
 use crate::cli::api::{Api, segment};
@@ -111,13 +113,17 @@ impl Pipeline<'_> {
         let arguments = self.arguments;
         let mut stored = launch::stored_configs(api, &self.plan.name, &self.sink).await?;
         self.adapt_source(&stored)?;
-        let all =
-            match launch::connect_source(self.source.as_mut(), &mut self.plan, arguments).await? {
-                Some(mut database) => Some(database.tables().await?),
-                None => None,
-            };
+        let database =
+            launch::connect_source(self.source.as_mut(), &mut self.plan, arguments).await?;
         let source = capture::checked_config(api, &mut self.plan, stored[0].as_ref()).await?;
-        let tables = all.map(|all| selected(&source, &all)).transpose()?;
+        let tables = match database {
+            Some(mut database) => {
+                let tables = selected(&source, &database.tables().await?)?;
+                warn_of_generated_columns(&mut database, &tables).await?;
+                Some(tables)
+            }
+            None => None,
+        };
         let sink = self.sink_config(&source, stored[1].as_ref(), is_foreground)?;
         if is_foreground {
             self.create_folders()?;

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
-use highwater_verify::{Database, Listed};
+use highwater_connector::qualified_name;
+use highwater_verify::{Database, Engine, Listed};
 use serde_json::Value;
 
 use super::copies::{TargetCheck, TargetState, described_tables, incomplete};
@@ -19,6 +20,34 @@ use crate::record_text::printable;
 const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
 const MISSING: &str = "does not exist in the target";
 const LOST: &str = "lacks changes, because the target has lost the sink's checkpoint";
+
+const GENERATED_COLUMNS: &str = "\
+    SELECT nspname, relname, attname
+    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE attgenerated <> '' AND NOT attisdropped AND NOT relispartition ORDER BY 1, 2, 3";
+
+/// Warns of PostgreSQL's generated columns. Unlike a database, an Iceberg table cannot compute them.
+pub(super) async fn warn_of_generated_columns(
+    source: &mut Database,
+    tables: &[Listed],
+) -> Result<(), CliError> {
+    if source.engine != Engine::Postgres {
+        return Ok(());
+    }
+    let selected: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();
+    let name = |row: &Vec<String>| {
+        let [schema, table, column] = &row[..] else { return None };
+        selected.get(&qualified_name(schema, table)).map(|table| format!("{table}.{column}"))
+    };
+    let columns: Vec<_> = source.rows(GENERATED_COLUMNS).await?.iter().filter_map(name).collect();
+    if !columns.is_empty() {
+        output::note(&format!(
+            "warning  these generated columns are not copied unless the publication includes them, which needs PostgreSQL 18: {}",
+            printable(columns.join(", ").as_bytes())
+        ));
+    }
+    Ok(())
+}
 
 /// Fails if a sink of the same name has written the target from another cluster. The sink checks
 /// this too, but by then the source would hold a replication slot.
