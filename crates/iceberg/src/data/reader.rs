@@ -1,6 +1,7 @@
 //! Reads rows from a Parquet file by field id, whichever engine and schema wrote it.
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
@@ -41,8 +42,9 @@ pub(crate) struct RowReader {
 
 impl RowReader {
     pub(crate) fn open(storage: &Storage, path: &str, fields: &[Field]) -> Result<Self> {
-        let parquet = SerializedFileReader::new(storage.open(path)?)
-            .map_err(|error| name_file(path, error.into()))?;
+        let file = storage.open(path)?;
+        let parquet = catch_damage(|| Ok(SerializedFileReader::new(file)?))
+            .map_err(|error| name_file(path, error))?;
         let metadata = parquet.metadata().file_metadata();
         let stored = metadata.schema_descr().columns();
         if stored.iter().any(|column| !column.get_basic_info().has_id()) {
@@ -79,7 +81,8 @@ impl RowReader {
     pub(crate) fn read(&mut self, position: u32) -> Result<&[Value]> {
         let position = position as usize;
         if position >= self.batch.end {
-            self.read_batch(position).map_err(|error| name_file(&self.path, error))?;
+            catch_damage(|| self.read_batch(position))
+                .map_err(|error| name_file(&self.path, error))?;
         }
         let width = self.columns.len();
         Ok(&self.values[(position - self.batch.start) * width..][..width])
@@ -203,6 +206,12 @@ fn decimal(bytes: &[u8]) -> Option<Value> {
     let start = extended.len().checked_sub(bytes.len())?;
     extended[start..].copy_from_slice(bytes);
     Some(Value::Decimal(i128::from_be_bytes(extended)))
+}
+
+/// The Parquet library panics on some damaged files. A reader is not used again after an error.
+fn catch_damage<T>(read: impl FnOnce() -> Result<T>) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(read))
+        .unwrap_or_else(|_| Err(Error::Invalid("it is damaged".into())))
 }
 
 fn missing_rows() -> Error {
