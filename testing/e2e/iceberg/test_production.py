@@ -7,7 +7,7 @@ import itertools
 import random
 import threading
 
-from testing.e2e.iceberg.production import BucketTest, CatalogTest, reference
+from testing.e2e.iceberg.production import S3_KEYS, BucketTest, CatalogTest, ProductionTest, reference, seaweed
 from testing.support import iceberg_readers as readers
 from testing.support.iceberg_servers.gateway import Reply, Request
 from testing.support.waiting import TIMEOUT, wait_until
@@ -171,6 +171,22 @@ class Bucket(AnyTarget, BucketTest):
         self.assertTrue(any("partNumber=2" in request.path for request in self.gateway.requests))
         self.assertTrue(any("range" in request.headers for request in self.gateway.requests))
 
+    def test_an_outage_in_the_middle_of_a_file_is_not_taken_for_damage(self):
+        self.replicate()
+        self.sql("UPDATE items SET note = (SELECT string_agg(md5(id || '-' || k), '') FROM generate_series(1, 50) k)")
+        self.assert_mirrored()
+        self.stop_sink()
+        # The footer is in a later block, so the first failing read is that of a page header.
+        self.gateway.rule = lambda request: (
+            Reply(503) if request.headers.get("range") == "bytes=0-524287" else request.forward()
+        )
+        self.change()
+        self.cli(["connector", "resume", self.sink])
+        status = functools.partial(self.server.run, ["connector", "show", self.sink])
+        wait_until("the outage is reported", lambda: "with 503" in status().stdout, every=1, details=status)
+        self.gateway.rule = Request.forward
+        self.assert_mirrored()
+
     def test_verify_needs_only_read_access(self):
         self.replicate()
         self.stop_sink()
@@ -201,3 +217,30 @@ class Catalog(AnyTarget, CatalogTest):
         for path, content in backup.items():
             path.write_bytes(content)
         self.follow_remedy(error)
+
+
+class TableBucket(ProductionTest):
+    """SeaweedFS's own catalog, whose buckets accept only certain file names."""
+
+    def prepare_target(self):
+        server = seaweed()
+        server.create_table_bucket("tables")
+        self.gateway = self.open_gateway(server.url)
+        self.allowed_urls.append(server.catalog_url)
+        self.url = f"iceberg:{server.catalog_url}?prefix=tables&sigv4=s3&endpoint={self.gateway.url}"
+        self.secrets, self.properties = dict(S3_KEYS), server.reader_properties()
+
+    def address(self, table):
+        return seaweed().metadata_location("tables", self.name, table)
+
+    def was_sent(self, method, part):
+        return any(request.method == method and part in request.path for request in self.gateway.requests)
+
+    def test_changes_a_repeated_snapshot_and_orphan_removal(self):
+        self.replicate("--sink-set=iceberg.snapshot.max.count=5")
+        self.sql("ALTER TABLE items ADD more int")
+        self.cli(["snapshot", self.name, "public.items", "--wait"])
+        for _ in range(6):
+            self.change()
+            self.assert_mirrored()
+        wait_until("an orphan is removed", lambda: self.was_sent("DELETE", "/items/metadata/snap-"))

@@ -1,4 +1,4 @@
-"""SeaweedFS, an S3 server with one bucket."""
+"""SeaweedFS, an S3 server with one bucket, and a REST catalog for table buckets."""
 
 import hashlib
 import json
@@ -24,6 +24,7 @@ class Seaweed:
         flags.append("s3.port.iceberg")
         ports = dict(zip(flags, processes.free_ports(len(flags)), strict=True))
         self.url = f"http://127.0.0.1:{ports['s3.port']}"
+        self.catalog_url = f"http://127.0.0.1:{ports['s3.port.iceberg']}"
         command = [
             weed(), "server", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
             "-filer", "-s3", "-s3.config=identities.json", "-master.volumeSizeLimitMB=64", "-volume.max=40",
@@ -36,13 +37,27 @@ class Seaweed:
 
     def create_bucket(self) -> bool:
         """Returns false while the server is starting."""
+        return self.send("PUT", f"{self.url}/{BUCKET}").returncode == 0
+
+    def create_table_bucket(self, name: str) -> None:
+        self.send("POST", f"{self.url}/", json.dumps({"name": name}), "S3Tables.CreateTableBucket").check_returncode()
+
+    def metadata_location(self, bucket: str, namespace: str, table: str) -> str:
+        done = self.send("GET", f"{self.catalog_url}/v1/{bucket}/namespaces/{namespace}/tables/{table}")
+        done.check_returncode()
+        return str(json.loads(done.stdout)["metadata-location"])
+
+    def send(self, method: str, url: str, body: str = "", action: str = "") -> subprocess.CompletedProcess[bytes]:
+        """Sends a signed request. `action` names an operation of the S3 Tables API."""
         command = [
-            "curl", "--silent", "--fail", "--noproxy", "*", "--max-time", "60", "--request", "PUT",
+            "curl", "--silent", "--fail", "--noproxy", "*", "--max-time", "60", "--request", method,
             "--aws-sigv4", f"aws:amz:{REGION}:s3", "--user", f"{KEY_ID}:{SECRET_KEY}",
-            "--header", f"x-amz-content-sha256: {hashlib.sha256().hexdigest()}",
-            f"{self.url}/{BUCKET}",
+            "--header", f"x-amz-content-sha256: {hashlib.sha256(body.encode()).hexdigest()}", url,
         ]  # fmt: skip
-        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+        if action:
+            command += ["--header", f"x-amz-target: {action}", "--header", "content-type: application/x-amz-json-1.1"]
+            command += ["--data", body]
+        return subprocess.run(command, capture_output=True, check=False)
 
     def reader_properties(self) -> dict[str, str]:
         """Returns the settings with which PyIceberg reads from this server."""

@@ -30,6 +30,15 @@ impl Identity {
         Ok(Self { fields, columns, is_key: !key.is_empty(), buffer: Vec::new() })
     }
 
+    /// Omits the columns whose values `row` lacks.
+    pub(crate) fn known_in(&self, row: &[Value]) -> Self {
+        let (columns, fields) = std::iter::zip(&self.columns, &self.fields)
+            .filter(|(column, _)| row[**column] != Value::Unchanged)
+            .map(|(column, field)| (*column, field.clone()))
+            .unzip();
+        Self { fields, columns, is_key: false, buffer: Vec::new() }
+    }
+
     /// Returns true if both identify every row in the same way.
     pub(crate) fn matches(&self, other: &Self) -> bool {
         let id = |field: &Field| field.id;

@@ -37,6 +37,17 @@ impl Candidate {
     }
 }
 
+/// Limits files whose rows compress to almost nothing.
+///
+/// A file's footer stays in memory. It describes each column of each row group, and wider rows
+/// fill more row groups, so it grows with the square of the number of columns.
+pub(crate) fn max_file_rows(columns: usize) -> u32 {
+    const MAX_ROWS: u64 = 1 << 24;
+    /// Amounts to about 80,000 column chunks of numbers.
+    const FOOTER_BUDGET: u64 = 1 << 37;
+    (FOOTER_BUDGET / (columns.max(1) as u64).pow(2)).clamp(1, MAX_ROWS) as u32
+}
+
 /// Returns the start of the longest suffix of `sizes` that is worth merging.
 pub(crate) fn tier_start(sizes: &[u64]) -> Option<usize> {
     let mut total: u64 = sizes.iter().sum();
@@ -54,11 +65,14 @@ pub(crate) fn tier_start(sizes: &[u64]) -> Option<usize> {
 pub(crate) fn plan_compaction(
     mut files: Vec<Candidate>,
     target_bytes: u64,
+    max_rows: u32,
     activity: Activity,
 ) -> Vec<u32> {
+    // Merging files that are at the row limit would reproduce them, and never end.
+    let has_room = |file: &Candidate| file.rows < u64::from(max_rows / 2);
     // In a tiny table, the footers of further files outweigh the rows.
-    let is_tiny =
-        files.iter().map(|file| file.bytes).sum::<u64>() < SMALL_FILE_BYTES.min(target_bytes);
+    let is_tiny = files.iter().all(has_room)
+        && files.iter().map(|file| file.bytes).sum::<u64>() < SMALL_FILE_BYTES.min(target_bytes);
     if is_tiny && (files.len() > 2 || files.iter().any(|file| file.deleted_rows > 0)) {
         return files.iter().map(|file| file.id).collect();
     }
@@ -69,7 +83,7 @@ pub(crate) fn plan_compaction(
     files.sort_by_key(|file| Reverse(file.deleted_percent()));
     let (sparse, mut small): (Vec<_>, Vec<_>) =
         files.into_iter().partition(|file| file.deleted_percent() >= threshold);
-    small.retain(|file| file.bytes < target_bytes / 2);
+    small.retain(|file| file.bytes < target_bytes / 2 && has_room(file));
     // Readers gain little from merging a few medium files, so that work waits for an idle table.
     if activity == Activity::Busy && small.len() <= BUSY_MAX_SMALL_FILES {
         small.retain(|file| file.bytes < target_bytes / 16);
@@ -116,7 +130,7 @@ mod tests {
     fn a_busy_table_merges_medium_files_only_when_there_are_many() {
         let rewritten = |count, activity| {
             let file = |id| Candidate { id, bytes: TARGET / 8, rows: 100, deleted_rows: 0 };
-            plan_compaction((0..count).map(file).collect(), TARGET, activity).len()
+            plan_compaction((0..count).map(file).collect(), TARGET, u32::MAX, activity).len()
         };
         assert_eq!(rewritten(32, Activity::Busy), 0);
         assert_eq!(rewritten(33, Activity::Busy), 32);
@@ -124,10 +138,19 @@ mod tests {
     }
 
     #[test]
+    fn small_files_at_the_row_limit_are_not_merged() {
+        assert_eq!([1, 90, 1600].map(max_file_rows), [1 << 24, 1 << 24, 53_687]);
+        for bytes in [1000, TARGET / 8] {
+            let files = (0..8).map(|id| Candidate { id, bytes, rows: 100, deleted_rows: 0 });
+            assert!(plan_compaction(files.collect(), TARGET, 100, Activity::Idle).is_empty());
+        }
+    }
+
+    #[test]
     fn a_pass_is_limited_unless_the_files_are_urgent() {
         let rewritten = |deleted_rows, activity| {
             let files = (0..10).map(|id| Candidate { id, bytes: TARGET, rows: 100, deleted_rows });
-            plan_compaction(files.collect(), TARGET, activity).len()
+            plan_compaction(files.collect(), TARGET, u32::MAX, activity).len()
         };
         assert_eq!(rewritten(1, Activity::Idle), 0);
         assert_eq!(rewritten(19, Activity::Idle), 4);

@@ -2,8 +2,10 @@
 
 mod compaction;
 mod expiry;
+mod names;
 mod orphans;
 
-pub(crate) use compaction::{Activity, Candidate, plan_compaction, tier_start};
+pub(crate) use compaction::{Activity, Candidate, max_file_rows, plan_compaction, tier_start};
 pub(crate) use expiry::{ancestry, plan_expiry};
-pub(crate) use orphans::{FileNames, References};
+pub(crate) use names::FileNames;
+pub(crate) use orphans::References;

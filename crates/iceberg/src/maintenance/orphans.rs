@@ -1,54 +1,13 @@
-//! Names a writer's files, and finds those that nothing refers to.
+//! Finds the files of a writer that nothing refers to.
 
 use std::collections::{HashMap, HashSet};
 
 use twox_hash::XxHash3_128;
-use uuid::Uuid;
 
+use super::FileNames;
 use crate::error::Result;
 use crate::format::{ManifestFile, Status, TableMetadata, decode_manifest, decode_manifest_list};
-use crate::storage::Storage;
-
-/// File names of the form `hw-TABLE-EPOCH-RANDOM.EXTENSION`, which show who wrote a file.
-#[derive(Clone)]
-pub(crate) struct FileNames {
-    data_folder: String,
-    metadata_folder: String,
-    /// Derived from the table's UUID, because two tables can share a folder.
-    prefix: String,
-    pub(crate) epoch: u64,
-}
-
-impl FileNames {
-    pub(crate) fn new(metadata: &TableMetadata, epoch: u64) -> Self {
-        let table = XxHash3_128::oneshot(metadata.table_uuid.as_bytes()) as u64;
-        Self {
-            data_folder: metadata.path("data"),
-            metadata_folder: metadata.path("metadata"),
-            prefix: format!("hw-{table:016x}-"),
-            epoch,
-        }
-    }
-
-    /// Returns a new path in the data folder.
-    pub(crate) fn data(&self, extension: &str) -> String {
-        self.new_path(&self.data_folder, extension)
-    }
-
-    /// Returns a new path in the metadata folder.
-    pub(crate) fn metadata(&self, extension: &str) -> String {
-        self.new_path(&self.metadata_folder, extension)
-    }
-
-    fn new_path(&self, folder: &str, extension: &str) -> String {
-        format!("{folder}/{}{}-{}.{extension}", self.prefix, self.epoch, Uuid::new_v4().simple())
-    }
-
-    fn epoch_of(&self, name: &str) -> Option<u64> {
-        let (epoch, _) = name.strip_prefix(&self.prefix)?.split_once('-')?;
-        epoch.parse().ok()
-    }
-}
+use crate::storage::{Listed, Storage};
 
 /// Ignores the folder, which engines spell in different ways.
 fn name_hash(path: &str) -> u64 {
@@ -62,7 +21,7 @@ pub(crate) struct References {
 }
 
 impl References {
-    /// Returns the files of this epoch and older ones that are in no snapshot and not in `in_use`.
+    /// Returns the listed files up to this epoch that are in no snapshot and not in `in_use`.
     ///
     /// The caller must have committed in its epoch and have no uncommitted files. Then no writer can
     /// still commit one of these files, even if the caller has been replaced since.
@@ -71,6 +30,7 @@ impl References {
         storage: &Storage,
         metadata: &TableMetadata,
         names: &FileNames,
+        listed: Vec<Listed>,
         in_use: impl Iterator<Item = &'a str>,
     ) -> Result<Vec<String>> {
         let mut unvisited: Vec<_> = in_use.map(name_hash).collect();
@@ -86,12 +46,10 @@ impl References {
         self.children.retain(|file, _| reachable.contains(file));
 
         let mut orphans = Vec::new();
-        for folder in [&names.data_folder, &names.metadata_folder] {
-            for file in storage.list(folder)? {
-                let is_own = names.epoch_of(&file.name).is_some_and(|epoch| epoch <= names.epoch);
-                if is_own && !reachable.contains(&name_hash(&file.name)) {
-                    orphans.push(file.location);
-                }
+        for file in listed {
+            let is_own = names.epoch_of(&file.name).is_some_and(|epoch| epoch <= names.epoch);
+            if is_own && !reachable.contains(&name_hash(&file.name)) {
+                orphans.push(file.location);
             }
         }
         Ok(orphans)

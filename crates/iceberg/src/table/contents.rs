@@ -2,15 +2,13 @@
 
 use super::TableOptions;
 use super::files::{Files, Location, TrackedFile};
+use super::partial::PartialIndex;
 use crate::data::{DataWriter, Row, Value};
 use crate::error::Result;
 use crate::format::{Field, Schema};
 use crate::index::{Entry, Identity, Merge, Runs};
-use crate::maintenance::FileNames;
+use crate::maintenance::{FileNames, max_file_rows};
 use crate::storage::Storage;
-
-/// Limits files whose rows compress to almost nothing.
-const MAX_FILE_ROWS: u32 = 1 << 24;
 
 /// Fills a new field from the field that it replaces, for a type change that Iceberg does not allow.
 pub(crate) struct Conversion {
@@ -23,6 +21,7 @@ pub(crate) struct Conversion {
 /// The data file that receives new rows.
 pub(super) struct Output {
     next: Location,
+    max_rows: u32,
     writer: DataWriter,
 }
 
@@ -36,6 +35,8 @@ pub(super) struct Contents {
     pub(super) files: Files,
     /// Has an entry for every live row, and for some deleted ones. Built by the first lookup.
     pub(super) index: Option<Runs>,
+    /// Built by the first change whose old row lacks a value, in a table without a key.
+    pub(super) partial_index: Option<PartialIndex>,
     pub(super) output: Option<Box<Output>>,
 }
 
@@ -47,7 +48,8 @@ impl Contents {
         const UPLOAD_BYTES: usize = 8 << 20;
         let Some(Output { writer, .. }) = self.output.as_deref() else { return 0 };
         let unsent = (writer.written_bytes() as usize).clamp(OPEN_FILE_BYTES, UPLOAD_BYTES);
-        unsent + writer.buffered_bytes() + self.index.as_ref().map_or(0, Runs::buffered_bytes)
+        let indexes = self.index.iter().chain(self.partial_index.iter().map(|index| &index.runs));
+        unsent + writer.buffered_bytes() + indexes.map(Runs::buffered_bytes).sum::<usize>()
     }
 
     pub(super) fn append(&mut self, row: &[Value]) -> Result<()> {
@@ -57,17 +59,25 @@ impl Contents {
                 let path = self.names.data("parquet");
                 let writer = DataWriter::create(&self.storage, path.clone(), &self.schema.fields)?;
                 let file = self.files.add(TrackedFile { path, ..TrackedFile::default() });
-                self.output.insert(Box::new(Output { next: Location { file, row: 0 }, writer }))
+                self.output.insert(Box::new(Output {
+                    next: Location { file, row: 0 },
+                    max_rows: max_file_rows(row.len()),
+                    writer,
+                }))
             }
         };
         output.writer.write(row)?;
+        let merge = Merge::Retain(&|packed| self.files.is_live(packed));
+        let value = output.next.pack();
         if let Some(index) = &mut self.index {
-            let entry = Entry { hash: self.identity.hash_row(row), value: output.next.pack() };
-            index.push(entry, Merge::Retain(&|packed| self.files.is_live(packed)))?;
+            index.push(Entry { hash: self.identity.hash_row(row), value }, merge)?;
+        }
+        if let Some(PartialIndex { identity, runs }) = &mut self.partial_index {
+            runs.push(Entry { hash: identity.hash_row(row), value }, merge)?;
         }
         output.next.row += 1;
         if output.writer.written_bytes() >= self.options.target_file_bytes
-            || output.next.row == MAX_FILE_ROWS
+            || output.next.row == output.max_rows
         {
             self.close_output()?;
         }
@@ -88,12 +98,13 @@ impl Contents {
             file.bytes = description.file_size_in_bytes.cast_unsigned();
             file.added = Some(description);
         }
-        self.flush_index()
+        self.flush_indexes()
     }
 
-    fn flush_index(&mut self) -> Result<()> {
-        let Some(index) = &mut self.index else { return Ok(()) };
-        index.flush(Merge::Retain(&|packed| self.files.is_live(packed)))
+    pub(super) fn flush_indexes(&mut self) -> Result<()> {
+        let merge = Merge::Retain(&|packed| self.files.is_live(packed));
+        let partial = self.partial_index.iter_mut().map(|index| &mut index.runs);
+        self.index.iter_mut().chain(partial).try_for_each(|index| index.flush(merge))
     }
 
     /// Calls `action` with the complete index, which is built if necessary.
@@ -101,7 +112,7 @@ impl Contents {
         &mut self,
         action: impl FnOnce(&Runs, &mut Files) -> Result<T>,
     ) -> Result<T> {
-        self.flush_index()?;
+        self.flush_indexes()?;
         let index = match self.index.take() {
             Some(index) => index,
             None => {
@@ -168,31 +179,5 @@ impl Contents {
             }
         }
         self.close_output()
-    }
-
-    /// Scans for rows that have the known values of `partial`. Returns one only if all are equal.
-    pub(super) fn complete(&mut self, partial: &[Value]) -> Result<Option<Row>> {
-        self.close_output()?;
-        let wanted = self.identity.hash_row(partial);
-        let mut found: Option<Row> = None;
-        let mut masked = Row::new();
-        for file in self.files.data.values().filter(|file| !file.is_empty()) {
-            let mut reader = file.open(&self.storage, &self.schema.fields)?;
-            for position in file.live_rows() {
-                let row = reader.read(position)?;
-                masked.clear();
-                masked.extend(partial.iter().zip(row).map(|(known, value)| match known {
-                    Value::Unchanged => Value::Unchanged,
-                    _ => value.clone(),
-                }));
-                if self.identity.hash_row(&masked) == wanted {
-                    let first = found.get_or_insert_with(|| row.to_vec());
-                    if self.identity.hash_row(first) != self.identity.hash_row(row) {
-                        return Ok(None);
-                    }
-                }
-            }
-        }
-        Ok(found)
     }
 }

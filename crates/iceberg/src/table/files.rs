@@ -205,7 +205,14 @@ fn read_manifests(
     let Some(snapshot) = metadata.current_snapshot() else { return Ok(Vec::new()) };
     let mut manifests = Vec::new();
     let list = &snapshot.manifest_list;
-    for file in decode_manifest_list(&storage.read(list)?).map_err(|error| error.context(list))? {
+    let files = decode_manifest_list(&storage.read(list)?).map_err(|error| error.context(list))?;
+    // A list that ends after its header is valid Avro, and the next commit would lose every row.
+    if files.is_empty()
+        && snapshot.summary.get("total-data-files").is_some_and(|total| total != "0")
+    {
+        return Err(Error::Invalid(format!("{list} is truncated")));
+    }
+    for file in files {
         if let Some(index) =
             known.iter().position(|known| known.file.manifest_path == file.manifest_path)
         {

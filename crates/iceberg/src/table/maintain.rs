@@ -1,5 +1,6 @@
 //! Runs a table's maintenance between its commits.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use super::TableWriter;
@@ -9,7 +10,10 @@ use super::manifests::Purpose;
 use crate::catalog::Commit;
 use crate::error::{Error, Result};
 use crate::format::{Properties, Update, now_ms};
-use crate::maintenance::{Activity, Candidate, References, plan_compaction, plan_expiry};
+use crate::maintenance::{
+    Activity, Candidate, References, max_file_rows, plan_compaction, plan_expiry,
+};
+use crate::storage::Listed;
 
 /// The time without a commit after which a table can count as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -35,9 +39,16 @@ impl Maintenance {
 impl TableWriter {
     /// Compacts files, expires snapshots and removes orphans. Does no I/O if nothing is due.
     ///
-    /// Does nothing before the first commit, or while there are uncommitted changes.
+    /// Does nothing while there are uncommitted changes.
     pub(crate) fn maintain(&mut self) -> Result<()> {
-        let Some(last_commit) = self.maintenance.last_commit.filter(|_| !self.has_changes) else {
+        if self.has_changes {
+            return Ok(());
+        }
+        // Only a writer that has committed may delete files, and the table may never change again.
+        if self.maintenance.last_commit.is_none() && self.expiry_frees_files() {
+            self.commit(Properties::new())?;
+        }
+        let Some(last_commit) = self.maintenance.last_commit else {
             return Ok(());
         };
         let has_run = std::mem::replace(&mut self.maintenance.has_run_since_commit, true);
@@ -58,7 +69,9 @@ impl TableWriter {
             rows: file.rows.into(),
             deleted_rows: file.deleted.len(),
         });
-        plan_compaction(candidates.collect(), self.contents.options.target_file_bytes, activity)
+        let target_bytes = self.contents.options.target_file_bytes;
+        let max_rows = max_file_rows(self.schema().fields.len());
+        plan_compaction(candidates.collect(), target_bytes, max_rows, activity)
     }
 
     fn compact(&mut self, activity: Activity) -> Result<()> {
@@ -75,6 +88,7 @@ impl TableWriter {
                 self.check_successor(&current)?;
                 self.contents.files = Files::load(&self.contents.storage, &current.metadata)?;
                 self.contents.index = None;
+                self.contents.partial_index = None;
                 self.table = *current;
             }
         }
@@ -97,6 +111,15 @@ impl TableWriter {
         plan_expiry(self.metadata(), options.max_snapshots, options.max_snapshot_age, now_ms())
     }
 
+    /// Returns true if a snapshot that is due to expire has files that its successor removed.
+    fn expiry_frees_files(&self) -> bool {
+        let expired = self.snapshots_to_expire();
+        self.metadata().snapshots.iter().any(|snapshot| {
+            snapshot.parent_snapshot_id.is_some_and(|parent| expired.contains(&parent))
+                && snapshot.summary.get("removed-files-size").is_some_and(|size| size != "0")
+        })
+    }
+
     fn expire_snapshots(&mut self) -> Result<()> {
         if self.snapshots_to_expire().is_empty() {
             return Ok(());
@@ -114,6 +137,25 @@ impl TableWriter {
         }
     }
 
+    /// Fails if the current snapshot has lost a file, for example to a bucket's lifecycle rule.
+    ///
+    /// No reader could open the table, while the writer might never need that file again.
+    fn check_files_exist(&self, listed: &[Listed]) -> Result<()> {
+        let listed: HashSet<_> = listed.iter().map(|file| &file.location).collect();
+        for manifest in &self.contents.files.manifests {
+            let files = manifest.entries.iter().map(|entry| &entry.data_file.file_path);
+            for path in files.chain([&manifest.file.manifest_path]) {
+                // Other engines use other folders and spellings.
+                if !listed.contains(path)
+                    && let Err(error @ Error::NotFound(_)) = self.contents.storage.open(path)
+                {
+                    return Err(self.explain(error));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes unreferenced files, after the first commit and whenever a snapshot has expired.
     fn remove_orphans(&mut self) -> Result<()> {
         let metadata = &self.table.metadata;
@@ -123,11 +165,15 @@ impl TableWriter {
         let is_due = previous.is_none_or(|previous| !snapshots.starts_with(previous));
         if is_due && self.may_delete() {
             let storage = &self.contents.storage;
+            let mut listed = storage.list(&self.contents.names.data_folder)?;
+            listed.extend(storage.list(&self.contents.names.metadata_folder)?);
+            self.check_files_exist(&listed)?;
             let in_use = self.state.confirmed_keys.iter().flatten().map(|run| run.path.as_str());
             match self.maintenance.references.find_orphans(
                 storage,
                 metadata,
                 &self.contents.names,
+                listed,
                 in_use,
             ) {
                 Ok(orphans) => {

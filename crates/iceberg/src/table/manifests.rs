@@ -39,13 +39,14 @@ impl Staged {
         metadata: &TableMetadata,
         purpose: Purpose,
     ) -> Result<Self> {
+        let snapshot_id = Snapshot::new_id();
         let snapshot = Snapshot {
-            snapshot_id: Snapshot::new_id(),
+            snapshot_id,
             parent_snapshot_id: metadata.current_snapshot().map(|parent| parent.snapshot_id),
             sequence_number: metadata.last_sequence_number + 1,
             // Readers reject a history that runs backwards, as it would after a clock correction.
             timestamp_ms: now_ms().max(metadata.last_updated_ms),
-            manifest_list: contents.names.metadata("list.avro"),
+            manifest_list: contents.names.manifest_list(snapshot_id),
             summary: Properties::new(),
             schema_id: Some(contents.schema.schema_id),
             other: Default::default(),
@@ -139,7 +140,7 @@ impl Staged {
             data_file,
         }));
         for entries in entries.chunks(MANIFEST_ENTRIES) {
-            let path = contents.names.metadata("avro");
+            let path = contents.names.manifest();
             let header = NewManifest {
                 path: &path,
                 schema: &contents.schema,

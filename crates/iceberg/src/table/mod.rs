@@ -7,6 +7,7 @@ mod files;
 mod maintain;
 mod manifests;
 mod options;
+mod partial;
 mod rebase;
 mod scan;
 mod state;

@@ -27,6 +27,9 @@ pub(super) fn rebase(
     contents.close_output()?;
     let OutsideChanges { added, mut removed } =
         contents.files.advance(&contents.storage, metadata)?;
+    if !added.is_empty() {
+        contents.partial_index = None;
+    }
     if moved == MovedRows::All {
         for id in added {
             contents.files.data.entry(id).and_modify(TrackedFile::delete_all);

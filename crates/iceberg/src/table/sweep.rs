@@ -43,7 +43,7 @@ impl Sweep {
 
     pub(super) fn store(&mut self, contents: &Contents) -> Result<Vec<StoredRun>> {
         let runs = self.confirmed.runs.iter_mut();
-        runs.map(|run| run.upload(&contents.storage, contents.names.metadata("keys"))).collect()
+        runs.map(|run| run.upload(&contents.storage, contents.names.keys())).collect()
     }
 
     pub(super) fn has_rows(&self) -> bool {

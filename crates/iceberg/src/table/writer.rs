@@ -57,6 +57,7 @@ impl TableWriter {
             identity: Identity::new(table.metadata.schema(), &state.key)?,
             files,
             index: None,
+            partial_index: None,
             output: None,
         };
         let sweep = match &state.confirmed_keys {
@@ -251,6 +252,7 @@ impl TableWriter {
             self.contents.index = None;
             self.moved_rows = self.moved_rows.max(MovedRows::ByAllColumns);
         }
+        self.contents.partial_index = None;
         self.contents.schema = schema;
         self.contents.identity = identity;
         self.key = key;

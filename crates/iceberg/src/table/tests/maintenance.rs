@@ -5,8 +5,9 @@ use std::time::Duration;
 use serde_json::json;
 use twox_hash::XxHash3_128;
 
-use super::lake::{Lake, commit, row};
+use super::lake::{Lake, code, commit, row};
 use crate::catalog::Catalog;
+use crate::format::encode_manifest_list;
 use crate::maintenance::plan_expiry;
 use crate::table::TableOptions;
 
@@ -46,7 +47,7 @@ fn only_own_unreferenced_files_are_deleted() {
             json!({"type": "tag", "snapshot-id": metadata["current-snapshot-id"]});
     });
     lake.compact_outside();
-    let other_table = crashed.metadata().path("data/hw-0000000000000000-1-0.parquet");
+    let other_table = crashed.metadata().path(&format!("data/hw-1-{}.parquet", uuid::Uuid::nil()));
     lake.storage().write(&other_table, vec![0]).unwrap();
     let mut kept = lake.paths("data");
     crashed.insert(row(2, "orphan")).unwrap();
@@ -79,4 +80,44 @@ fn a_snapshot_ages_from_the_commit_that_replaced_it() {
     let expired = |now_ms| plan_expiry(&metadata, 100, Duration::from_secs(1), now_ms);
     assert!(expired(10_999).is_empty());
     assert_eq!(expired(11_100), [metadata.snapshots[0].snapshot_id]);
+}
+
+#[test]
+fn old_rows_are_removed_from_a_table_that_is_idle_since_a_restart() {
+    let lake = Lake::with_key(&[1]);
+    lake.write([row(1, "old")]);
+    lake.write([row(1, "new")]);
+    let restart = |max_snapshot_age| {
+        let mut writer = lake.open(TableOptions { max_snapshot_age, ..lake.options() }).unwrap();
+        writer.maintain().unwrap();
+        writer.metadata().last_sequence_number
+    };
+    assert_eq!(restart(Duration::MAX), 2);
+    assert_eq!(restart(Duration::ZERO), 3);
+    assert_eq!(lake.paths("data").len(), 1);
+    assert_eq!(lake.rows(), [row(1, "new")]);
+    lake.write([]);
+    assert_eq!(restart(Duration::ZERO), 4, "nothing is left to free");
+}
+
+#[test]
+fn a_lost_file_stops_the_writer_until_it_is_restored() {
+    let lake = Lake::with_key(&[]);
+    lake.write([row(1, "a")]);
+    let path = lake.paths("data").remove(0);
+    let content = lake.storage().read(&path).unwrap();
+    lake.storage().delete(&path).unwrap();
+    assert_eq!(code(lake.write([row(2, "b")]).maintain()), "ICEBERG_TABLE_INVALID");
+    lake.storage().write(&path, content).unwrap();
+    lake.write([]).maintain().unwrap();
+    assert_eq!(lake.rows().len(), 2);
+}
+
+#[test]
+fn a_manifest_list_that_ends_after_its_header_is_not_an_empty_table() {
+    let lake = Lake::with_key(&[1]);
+    let writer = lake.write([row(1, "a")]);
+    let snapshot = writer.metadata().current_snapshot().unwrap();
+    lake.overwrite(&snapshot.manifest_list, encode_manifest_list(snapshot, &[]).unwrap());
+    assert_eq!(code(lake.open(lake.options())), "ICEBERG_TABLE_INVALID");
 }

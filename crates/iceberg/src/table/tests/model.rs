@@ -88,6 +88,18 @@ impl Model {
         self.rows.push(row);
     }
 
+    /// Sometimes omits a value of an old row without a key, if the others still identify the row.
+    fn omit_value(&self, mut old: Row, pick: usize) -> Row {
+        let column = pick % 5;
+        let is_ambiguous = self.rows.iter().chain(&self.stale).any(|row| {
+            *row != old && (0..old.len()).all(|other| other == column || row[other] == old[other])
+        });
+        if let Some(value) = old.get_mut(column).filter(|_| !self.has_key && !is_ambiguous) {
+            *value = Value::Unchanged;
+        }
+        old
+    }
+
     /// Applies a step to the model and the writer.
     fn apply(&mut self, step: &Step, writer: &mut TableWriter, lake: &Lake) -> Result<()> {
         match *step {
@@ -108,10 +120,14 @@ impl Model {
                     new[1] = Value::Integer(value);
                     sent[1] = Value::Integer(value);
                 }
+                let old = self.omit_value(old, pick);
                 self.insert(new);
                 writer.update((id.is_some() || !self.has_key).then_some(old), sent)?;
             }
-            Step::Delete { pick } => writer.delete(self.rows.remove(pick % self.rows.len()))?,
+            Step::Delete { pick } => {
+                let old = self.rows.remove(pick % self.rows.len());
+                writer.delete(self.omit_value(old, pick))?;
+            }
             Step::Truncate => {
                 self.rows.clear();
                 self.stale.clear();

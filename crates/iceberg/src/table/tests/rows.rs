@@ -1,8 +1,9 @@
 //! Cases that the model's small tables do not reach.
 
-use super::lake::{Lake, code, commit, row, sorted};
+use super::lake::{Lake, code, commit, row, schema, sorted};
 use crate::catalog::Catalog;
-use crate::data::Value;
+use crate::data::{RowReader, Value};
+use crate::format::Type;
 use crate::table::{TableOptions, scan};
 
 #[test]
@@ -71,4 +72,56 @@ fn a_row_that_does_not_fit_is_an_error() {
         let mut writer = lake.open(lake.options()).unwrap();
         assert_eq!(code(writer.insert(row).and_then(|()| writer.flush())), "ICEBERG_TABLE_INVALID");
     }
+}
+
+#[test]
+fn partial_old_rows_need_neither_a_scan_nor_a_file_each() {
+    let lake = Lake::with_key(&[]);
+    lake.write([row(0, "unrelated")]);
+    let unrelated = lake.paths("data").remove(0);
+    let content = lake.storage().read(&unrelated).unwrap();
+    let mut writer = lake.write((1..=20).map(|id| row(id, "a")));
+    let partial = |id| vec![Value::Integer(id), Value::Unchanged];
+    writer.delete(partial(20)).unwrap();
+    writer.flush().unwrap();
+    lake.overwrite(&unrelated, Vec::new());
+    (1..20).for_each(|id| writer.update(Some(partial(id)), partial(-id)).unwrap());
+    commit(&mut writer);
+    assert_eq!(lake.summary("added-data-files"), 1);
+
+    lake.overwrite(&unrelated, content.into());
+    lake.compact_outside();
+    writer.refresh().unwrap();
+    writer.delete(partial(0)).unwrap();
+    commit(&mut writer);
+    assert_eq!(lake.rows(), sorted((1..20).map(|id| row(-id, "a")).collect()));
+}
+
+#[test]
+fn a_damaged_data_file_is_named_and_not_retried() {
+    let lake = Lake::with_key(&[1]);
+    let writer = lake.write((0..20).map(|id| row(id, ["a", "b", "c"][id as usize % 3])));
+    let path = lake.paths("data").remove(0);
+    let content = lake.storage().read(&path).unwrap();
+    for position in 0..content.len() {
+        for mask in [1, 0x10, 0xff] {
+            let mut damaged = content.to_vec();
+            damaged[position] ^= mask;
+            std::fs::write(path.trim_start_matches("file://"), damaged).unwrap();
+            let read = RowReader::open(lake.storage(), &path, &writer.schema().fields)
+                .and_then(|mut reader| reader.read(3).map(drop));
+            if let Err(error) = read {
+                assert!(error.to_string().contains(&path), "{error}");
+                assert_eq!(code::<()>(Err(error)), "ICEBERG_TABLE_INVALID");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_widest_postgres_table_can_be_reopened() {
+    let lake = Lake::new(&schema(&vec![Type::Long; 1600], &[1]));
+    let rows = [1, 2].map(|number| vec![Value::Integer(number); 1600]);
+    rows.iter().for_each(|row| drop(lake.write([row.clone()])));
+    assert_eq!(lake.rows(), rows);
 }
