@@ -80,6 +80,7 @@ impl SinkTask for HttpTask {
 
     async fn open(&mut self, partitions: &SinkOffsets) -> Result<(), ConnectorError> {
         let Some(engine) = &self.engine else { return Ok(()) };
+        self.encoder.drift.is_resumed |= partitions.values().any(|offset| *offset > 0);
         let mut topics: Vec<_> = partitions.keys().map(|partition| &partition.topic).collect();
         topics.dedup();
         for topic in topics {
@@ -194,6 +195,8 @@ impl SinkTask for HttpTask {
         ];
         let warnings = self.encoder.warnings();
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
+        let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();
+        facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));
         facts
     }
 }

@@ -73,6 +73,35 @@ class Rows(HttpSinkTest):
         self.expect("last")
         self.assertRegex(str(self.letters(3)), r"the segment.*worker\.allowed_urls.*TRUNCATE")
 
+    def test_a_copy_that_may_differ_warns(self):
+        def warns(text):
+            self.wait(f"the status has {text}", lambda: text in str(self.task()))
+
+        self.capture()
+        self.create({"http.body": "row", "errors.tolerance": "all"})
+        self.committed(3)
+        self.assertNotIn("warnings", str(self.task()))
+        self.highwater("snapshot", self.topic, "t")
+        warns("a snapshot of public.t removed no rows")
+        self.sql(f"UPDATE t SET note = {BIG}; UPDATE t SET id = 'moved'; TRUNCATE t")
+        warns("without its unchanged large values")
+        warns("a TRUNCATE of public.t")
+        findings = self.server.rest("GET", "/highwater/v1/doctor")["findings"]
+        self.paste(next(finding["do"] for finding in findings if finding["code"] == "WEBHOOK_COPY_DIFFERS"))
+        self.wait("the warning ends", lambda: "warnings" not in str(self.task()))
+        self.highwater("snapshot", self.topic, "t")
+        warns("a snapshot of public.t removed no rows")
+
+    def test_begin_now_is_chosen_once(self):
+        self.capture()
+        self.create({"begin": "now", "offset.flush.interval.ms": "600000"})
+        self.wait("the start is stored", self.offset)
+        self.server.kill()
+        self.sql("INSERT INTO t VALUES ('2', 'second')")
+        self.server.start()
+        self.expect("second")
+        self.assertNotIn("first", self.delivered())
+
     def test_masks_cover_keys_and_replays(self):
         self.sql("CREATE TABLE c (card text PRIMARY KEY, note text); INSERT INTO c VALUES ('hidden-0001', 'a')")
         self.capture()

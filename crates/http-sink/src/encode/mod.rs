@@ -2,8 +2,9 @@
 //! apply the same rules and masks.
 //!
 //! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
-//! the requests that stand for one row.
+//! the requests that stand for one row. `drift` warns of what those requests cannot express.
 
+mod drift;
 mod rewrite;
 mod row;
 mod schemas;
@@ -22,6 +23,7 @@ use crate::error;
 use crate::message::{self, Message, Route, hashed, payload};
 use crate::path::PathValues;
 use crate::settings::{Body, PATH, RULES, Settings};
+use drift::Drift;
 use schemas::Schemas;
 
 const MAX_WARNINGS: usize = 20;
@@ -37,6 +39,7 @@ pub(crate) struct Encoder {
     settings: Arc<Settings>,
     converter: JsonConverter,
     schemas: Schemas,
+    pub(crate) drift: Drift,
     /// For each table whose latest update or delete a rule could not decide, the warning.
     undecided: BTreeMap<String, String>,
     /// Whether the worker has called `reads_raw`, which it does only if the connector has no
@@ -69,7 +72,7 @@ impl Encoder {
             .map_err(|why| error::invalid(Problem::new("value.converter", why.to_string())))?;
         let (schemas, (undecided, gets_raw)) =
             (Schemas::new(Arc::clone(&settings)), Default::default());
-        Ok(Self { settings, converter, schemas, undecided, gets_raw })
+        Ok(Self { settings, converter, schemas, drift: Drift::default(), undecided, gets_raw })
     }
 
     pub(crate) fn reads_raw(&self, record: &LogRecord) -> bool {
@@ -87,7 +90,8 @@ impl Encoder {
     }
 
     pub(crate) fn warnings(&self) -> Vec<&str> {
-        let all = self.schemas.warnings.iter().chain(self.undecided.values());
+        let all =
+            self.drift.warnings.iter().chain(&self.schemas.warnings).chain(self.undecided.values());
         all.take(MAX_WARNINGS).map(String::as_str).collect()
     }
 
@@ -112,7 +116,11 @@ impl Encoder {
         };
         let aliases = aliases.as_deref();
         self.note_undecided(&change, aliases);
-        if !self.settings.rules.show(&change, aliases) {
+        let is_selected = self.settings.rules.show(&change, aliases);
+        if self.settings.is_per_row() {
+            self.drift.note(original, &change, is_selected);
+        }
+        if !is_selected {
             return Ok(Vec::new());
         }
         self.of_change(record, topic_id, &change, aliases).map_err(EncodeError::BadRecord)

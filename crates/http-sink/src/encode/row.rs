@@ -44,7 +44,7 @@ pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec
 }
 
 /// Returns an update's old key, if it differs from the new one.
-fn old_key(change: &ChangeEvent<'_>) -> Option<String> {
+pub(super) fn old_key(change: &ChangeEvent<'_>) -> Option<String> {
     let (new, before) = (key_image(change.key)?, Image::parse(change.envelope.before?)?);
     let old = new.0.iter().map(|(name, _)| Some((&**name, before.value(name)?)));
     let old = old.collect::<Option<Vec<_>>>()?;

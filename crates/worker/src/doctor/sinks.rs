@@ -1,4 +1,4 @@
-//! The doctor's findings about a sink's dead letters, rules and masks.
+//! The doctor's findings about a sink's dead letters, receiver, rules and masks.
 
 use std::time::Duration;
 
@@ -15,7 +15,23 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     drop(tokio::time::timeout(COUNT_TIMEOUT, Box::pin(herder.count_dead_letters(name))).await);
     let pending = herder.pending_dead_letters(name).filter(|count| *count > 0);
     let warnings = herder.sink_warnings(&plan).await;
-    pending.map(of_dead_letters).into_iter().chain(warnings.into_iter().map(of_rule)).collect()
+    let findings = pending.map(of_dead_letters).into_iter().chain(of_receiver(herder, name));
+    findings.chain(warnings.into_iter().map(of_rule)).collect()
+}
+
+fn of_receiver(herder: &Herder, name: &str) -> Option<Finding> {
+    let (_, tasks) = herder.runners.statuses(name).0?;
+    let mut facts = tasks.into_values().flat_map(|task| task.facts);
+    let (_, what) = facts.find(|(fact, _)| *fact == "receiver_differs")?;
+    Some(Finding::new(
+        Severity::Warning,
+        "WEBHOOK_COPY_DIFFERS",
+        what,
+        "a receiver that keeps a copy of the table may differ from the source",
+        format!(
+            "repair the copy, then clear this warning with: highwater connector restart {CONNECTOR_NAME}"
+        ),
+    ))
 }
 
 fn of_dead_letters(count: u64) -> Finding {

@@ -1,0 +1,60 @@
+//! Notes the changes after which a receiver of single rows may differ from the source. No I/O.
+
+use std::collections::{BTreeSet, HashSet};
+
+use highwater_cdc::baseline::is_baseline;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::LogRecord;
+
+use super::{MAX_WARNINGS, row};
+
+#[derive(Default)]
+pub(crate) struct Drift {
+    /// Whether an earlier run may have sent rows, of any table.
+    pub(crate) is_resumed: bool,
+    /// The tables of which this run has sent rows.
+    sent_tables: HashSet<String>,
+    pub(crate) warnings: BTreeSet<String>,
+}
+
+impl Drift {
+    /// Examines a change. `is_selected` is false if the rules exclude it.
+    pub(super) fn note(&mut self, record: &LogRecord, change: &ChangeEvent<'_>, is_selected: bool) {
+        let Some(table) = change.qualified_table() else { return };
+        let was_sent = self.sent_tables.contains(table);
+        let is_row = matches!(
+            change.operation,
+            Operation::Insert | Operation::Update | Operation::SnapshotRow
+        );
+        if is_row && is_selected && !was_sent {
+            self.sent_tables.insert(table.to_owned());
+        }
+        let may_have_rows =
+            || was_sent || is_selected && self.is_resumed && !is_baseline(&record.headers);
+        let lacks_values = is_selected && !change.states.unchanged.is_empty();
+        let warning = match change.operation {
+            Operation::SnapshotBegin if may_have_rows() => format!(
+                "a snapshot of {table} removed no rows at the receiver, which may keep rows that the source no longer has"
+            ),
+            Operation::Truncate if is_selected => {
+                format!("a TRUNCATE of {table} removed no rows at the receiver")
+            }
+            Operation::Insert | Operation::Update if lacks_values && has_new_key(change) => {
+                format!(
+                    "a row of {table} reached the receiver under a new key without its unchanged large values"
+                )
+            }
+            _ => return,
+        };
+        if !self.warnings.contains(&warning) {
+            tracing::warn!(cause = warning, "the receiver may differ from the source");
+            if self.warnings.len() < MAX_WARNINGS {
+                self.warnings.insert(warning);
+            }
+        }
+    }
+}
+
+fn has_new_key(change: &ChangeEvent<'_>) -> bool {
+    change.other_key.is_some() || row::old_key(change).is_some()
+}
