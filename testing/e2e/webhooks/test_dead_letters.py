@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+import urllib.request
 
 from standardwebhooks import Webhook
 
@@ -92,6 +93,8 @@ class DeadLetters(HttpSinkTest):
         self.server.kill()
         self.server.start()
         self.assertEqual(self.letters(), [first, third])
+        with urllib.request.urlopen(f"http://{self.server.http}/console/dead-letters") as page:
+            self.assertIn("2 pending.", page.read().decode())
         self.receiver.reset()
         self.assertIn("out of order", self.shell(replay))
         self.assertIn("no pending dead letters", self.shell(replay))

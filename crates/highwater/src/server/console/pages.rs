@@ -53,7 +53,7 @@ pub(super) async fn dead_letters(visit: Visit) -> Page {
             let letters =
                 visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
             queues.push(
-                json!({ "connector": connector["name"], "topic": topic, "letters": letters }),
+                json!({ "connector": connector["name"], "topic": topic, "letters": letters, "pending": connector["dead_letters"] }),
             );
         }
     }
