@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::{HashSet, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_connector::text::show_row_data;
@@ -22,6 +23,10 @@ pub(crate) const LETTER_HEADERS: usize = 64 << 10;
 
 /// The number of newest letters that a retry or a restart does not write again.
 const REMEMBERED: u16 = 10_000;
+
+/// The longest wait for the resolved letters. A source's open transaction in the offsets topic
+/// hides them, and must not keep a sink from starting.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cause of a dead letter, and the task that produced it.
 pub(crate) struct Cause<'a> {
@@ -72,7 +77,15 @@ impl DeadLetters {
     ) -> Result<(), ConnectorError> {
         let topic = &self.settings.topic;
         let read = async {
-            Queue::open(cluster, offsets, connector, topic).await?.newest_origins(REMEMBERED).await
+            let opened = Queue::open(cluster, offsets, connector, topic);
+            let Ok(queue) = tokio::time::timeout(RECALL_TIMEOUT, opened).await else {
+                tracing::warn!(
+                    topic,
+                    "earlier dead letters were not read in time, so they may be repeated"
+                );
+                return Ok(Vec::new());
+            };
+            queue?.newest_origins(REMEMBERED).await
         };
         let origins = match read.await {
             // A user who may only write the topic can still run the sink.
