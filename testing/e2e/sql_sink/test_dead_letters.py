@@ -30,7 +30,23 @@ class DeadLetters(SinkTest):
         self.target("ALTER TABLE t DROP CONSTRAINT picky; UPDATE t SET note = 'not read' WHERE id = 1")
         self.replay()
         self.shows("SELECT * FROM t WHERE id < 2", "-1|bad", "-2|newer", "1|not read")
-        self.assertEqual(self.keys(), [])
+        self.wait("the letters are resolved", lambda: not self.keys())
+
+    def test_a_cancelled_read_resolves_nothing(self):
+        self.prepare()
+        source = f"{self.name}-source"
+        self.source("INSERT INTO t VALUES (-1, 'bad')")
+        self.assertEqual(self.keys(), [-1])
+        self.target("ALTER TABLE t DROP CONSTRAINT picky")
+        self.highwater("connector", "stop", source)
+        self.replay()
+        self.highwater("snapshot", source, "--cancel")
+        self.highwater("connector", "resume", source)
+        self.wait("the read is cancelled", lambda: "cancelled" in self.highwater("snapshot", source, "--status"))
+        self.assertEqual(self.keys(), [-1])
+        self.replay()
+        self.shows("SELECT * FROM t WHERE id < 0", "-1|bad")
+        self.wait("the letter is resolved", lambda: not self.keys())
 
     def test_a_replayed_delete_removes_its_row(self):
         self.prepare()

@@ -19,7 +19,7 @@ const FIELD: &str = "resolved";
 pub(crate) struct Queue<'a> {
     cluster: &'a Cluster,
     offsets: &'a OffsetTopics,
-    connector: String,
+    pub(crate) connector: String,
     pub(crate) topic: String,
     /// The retained offsets of each partition. Empty if the topic does not exist.
     partitions: BTreeMap<i32, Range<i64>>,
@@ -151,8 +151,8 @@ impl<'a> Queue<'a> {
         Ok(origins)
     }
 
-    pub(crate) fn resolve(&mut self, letter: &Letter) {
-        self.resolved.add(letter.id.partition, letter.span_start..letter.id.next().offset);
+    pub(crate) fn resolve(&mut self, id: LetterId, span_start: i64) {
+        self.resolved.add(id.partition, span_start..id.next().offset);
     }
 
     /// Returns the record that stores the resolved letters, or `None` if they are too scattered.

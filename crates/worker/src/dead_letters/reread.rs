@@ -1,7 +1,12 @@
 //! Decides which rows a source must read again to replace a dead letter. No I/O.
 
+use std::collections::BTreeMap;
+
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_connector::{Column, Dialect, TableDescription};
+use serde_json::Value;
+
+use super::LetterId;
 
 /// The length limit of a snapshot's condition, in bytes.
 const MAX_CONDITION_BYTES: usize = 4_000;
@@ -106,19 +111,65 @@ fn literal(column: &Column, json: &str, dialect: Dialect) -> Option<String> {
     is_plain.then(|| format!("{prefix}'{text}'"))
 }
 
-/// Joins the conditions of single rows into as few conditions as the length limit allows.
-pub(crate) fn joined<'a>(conditions: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+/// One snapshot of a table, and the letters that it replaces.
+pub(crate) struct Group {
+    pub(crate) condition: Option<String>,
+    pub(crate) letters: Vec<LetterId>,
+}
+
+/// Joins the letters of one table into as few snapshots as the length limit allows.
+pub(crate) fn grouped(letters: &BTreeMap<LetterId, Rows>) -> Vec<Group> {
     const OR: &str = " OR ";
-    let mut joined = Vec::<String>::new();
-    for condition in conditions {
-        match joined.last_mut() {
-            Some(last) if last.len() + OR.len() + condition.len() <= MAX_CONDITION_BYTES => {
-                last.extend([OR, condition]);
+    let mut keys = BTreeMap::<_, Vec<_>>::new();
+    for (id, rows) in letters {
+        let Rows::Matching(key) = rows else {
+            return vec![Group { condition: None, letters: letters.keys().copied().collect() }];
+        };
+        keys.entry(key.as_str()).or_default().push(*id);
+    }
+    let mut groups = Vec::new();
+    for (key, ids) in keys {
+        match groups.last_mut() {
+            Some(Group { condition: Some(condition), letters })
+                if condition.len() + OR.len() + key.len() <= MAX_CONDITION_BYTES =>
+            {
+                condition.extend([OR, key]);
+                letters.extend(ids);
             }
-            _ => joined.push(condition.to_owned()),
+            _ => groups.push(Group { condition: Some(key.to_owned()), letters: ids }),
         }
     }
-    joined
+    groups
+}
+
+/// The progress of a requested snapshot.
+pub(crate) enum ReadState {
+    Running,
+    Completed,
+    Failed,
+    /// The source has dropped the request, or a later snapshot has replaced its entry.
+    Unreported,
+}
+
+/// Finds an accepted request in the source's snapshot report. Another request's completion does not
+/// count, because it may have read other rows.
+pub(crate) fn state(accepted: &Value, report: &Value) -> ReadState {
+    fn items(list: &Value) -> &[Value] {
+        list.as_array().map_or(&[], Vec::as_slice)
+    }
+    let (id, tables) = (&accepted["request"], items(&accepted["tables"]));
+    let entries = items(&report["tables"]).iter().filter(|entry| tables.contains(&entry["table"]));
+    let is_open = |entry: &Value| entry["state"] == "waiting" || entry["state"] == "reading";
+    let own: Vec<_> = entries.clone().filter(|entry| entry["request"] == *id).collect();
+    if items(&report["pending_requests"]).contains(id) || entries.clone().any(is_open) {
+        ReadState::Running
+    } else if own.iter().any(|entry| entry["state"] != "completed") {
+        ReadState::Failed
+    } else if own.is_empty() || own.len() < tables.len() {
+        ReadState::Unreported
+    } else {
+        ReadState::Completed
+    }
 }
 
 #[cfg(test)]
@@ -174,7 +225,11 @@ mod tests {
 
     #[test]
     fn joined_conditions_are_accepted_and_complete() {
-        let conditions = joined(["id = 1234567"; 500]);
+        let letter = |offset| {
+            (LetterId { partition: 0, offset }, Rows::Matching(format!("id = {offset:07}")))
+        };
+        let groups = grouped(&(0..500).map(letter).collect());
+        let conditions: Vec<_> = groups.into_iter().filter_map(|group| group.condition).collect();
         assert!(conditions.iter().all(|condition| check_condition(condition).is_ok()));
         assert_eq!((conditions.len(), conditions.concat().matches("id").count()), (2, 500));
     }

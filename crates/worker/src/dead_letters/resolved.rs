@@ -14,7 +14,7 @@ const VERSION: u8 = 1;
 pub(crate) struct Resolved {
     v: u8,
     /// The id of the dead-letter topic, because a recreated topic reuses offsets.
-    topic_id: String,
+    pub(crate) topic_id: String,
     /// For each partition, the start and the exclusive end of each range of offsets.
     ranges: BTreeMap<i32, BTreeMap<i64, i64>>,
     /// The tables that a replay has read whole, to remove rows from the target.

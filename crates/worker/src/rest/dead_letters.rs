@@ -24,7 +24,8 @@ const MAX_KEY_BYTES: usize = 500;
 const OUT_OF_ORDER: &str = "A replay is out of order: the receiver may already have newer changes \
     of these rows. Each request has the header highwater-replay: true.";
 const READ_AGAIN: &str = "The source reads the current rows, so no newer row is overwritten. Every \
-    consumer of its topic receives them. A row that fails again becomes a new dead letter.";
+    consumer of its topic receives them. The letters stay pending until the read completes. \
+    A row that fails again becomes a new dead letter.";
 
 #[derive(Deserialize)]
 pub(crate) struct Page {

@@ -1,5 +1,6 @@
 //! Counts, replays and dismisses the dead letters of sinks.
 
+mod reads;
 mod reread;
 mod resend;
 
@@ -15,6 +16,7 @@ use serde::Serialize;
 use super::{Herder, Refusal};
 use crate::dead_letters::{Counts, Letter, LetterId, Queue};
 use crate::plan::SinkPipeline;
+use reads::Reads;
 
 const COUNT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -27,8 +29,8 @@ const NO_ORIGIN: &str = "the letter does not name its connector and its original
 #[derive(Default)]
 pub(super) struct DeadLetterState {
     counts: Mutex<HashMap<String, Counts>>,
-    /// Serializes the changes to the stored sets of resolved letters.
-    resolving: tokio::sync::Mutex<()>,
+    /// The unfinished replays. The lock also serializes the changes to the stored sets of resolved letters.
+    resolving: tokio::sync::Mutex<Reads>,
 }
 
 /// An operator's decision about dead letters.
@@ -38,14 +40,14 @@ pub(crate) enum Resolution {
     Dismiss,
 }
 
-/// The result for one letter. Only a failed letter stays pending.
+/// The result for one letter. A failed letter stays pending.
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "state", content = "detail", rename_all = "lowercase")]
 pub(crate) enum LetterOutcome {
     Delivered,
     /// The connector's current rules or transforms drop the record.
     Excluded,
-    /// The source has been asked for the row.
+    /// The source is asked for the row. The letter is pending until that read completes.
     Requested(String),
     Dismissed,
     Failed(String),
@@ -53,8 +55,13 @@ pub(crate) enum LetterOutcome {
 
 type Outcomes = BTreeMap<LetterId, LetterOutcome>;
 
-/// Keeps the counts in the statuses current, also for connectors that are stopped or remote.
+/// Counts letters and follows replays for as long as the herder exists.
 pub(super) async fn keep_counting(herder: Weak<Herder>) {
+    tokio::join!(refresh_counts(herder.clone()), reads::keep_following(herder));
+}
+
+/// Keeps the counts in the statuses current, also for connectors that are stopped or remote.
+async fn refresh_counts(herder: Weak<Herder>) {
     while let Some(herder) = herder.upgrade() {
         let mut names = herder.names();
         names.retain(|name| herder.dead_letter_topic(name).is_ok());
@@ -121,20 +128,30 @@ impl Herder {
         ids: &BTreeSet<LetterId>,
         resolution: Resolution,
     ) -> Result<Outcomes, Refusal> {
-        let _resolving = self.dead_letters.resolving.lock().await;
+        let mut reads = self.dead_letters.resolving.lock().await;
         let mut queue = self.dead_letter_queue(name).await?;
         let letters = selected(&queue, ids).await?;
         let outcomes = match resolution {
             Resolution::Dismiss => {
                 letters.iter().map(|letter| (letter.id, LetterOutcome::Dismissed)).collect()
             }
-            Resolution::Replay => Box::pin(self.replay_letters(name, &letters, &mut queue)).await?,
+            Resolution::Replay => {
+                Box::pin(self.replay_letters(name, &letters, &mut queue, &mut reads)).await?
+            }
         };
         for letter in &letters {
-            if !matches!(outcomes.get(&letter.id), None | Some(LetterOutcome::Failed(_))) {
-                queue.resolve(letter);
+            if !matches!(
+                outcomes.get(&letter.id),
+                None | Some(LetterOutcome::Failed(_) | LetterOutcome::Requested(_))
+            ) {
+                queue.resolve(letter.id, letter.span_start);
             }
         }
+        self.store_resolved(&queue).await?;
+        Ok(outcomes)
+    }
+
+    async fn store_resolved(&self, queue: &Queue<'_>) -> Result<(), Refusal> {
         let record = queue.resolved_record().ok_or_else(|| {
             Refusal::BadRequest(format!(
                 "The letters stay pending, because the resolved letters would form more than {} \
@@ -142,8 +159,7 @@ impl Herder {
                 Queue::MAX_RANGES
             ))
         })?;
-        self.shared.journal.write(vec![record]).await.map_err(Refusal::Log)?;
-        Ok(outcomes)
+        self.shared.journal.write(vec![record]).await.map_err(Refusal::Log)
     }
 
     async fn replay_letters(
@@ -151,6 +167,7 @@ impl Herder {
         name: &str,
         letters: &[Letter],
         queue: &mut Queue<'_>,
+        reads: &mut Reads,
     ) -> Result<Outcomes, Refusal> {
         let sink =
             self.sink_pipeline(name)?.fresh(&self.config).await.map_err(Refusal::Connector)?;
@@ -164,7 +181,7 @@ impl Herder {
                 Ok(resend::all(&sink, &self.shared.cluster, resender, letters).await)
             }
             Replay::Reread { removes_rows } => {
-                reread::all(self, letters, removes_rows, &mut queue.resolved.swept_tables).await
+                reread::all(self, letters, removes_rows, queue, reads).await
             }
         }
     }

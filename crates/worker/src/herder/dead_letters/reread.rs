@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_cdc::decode::Operation;
 use highwater_connector::text::shell_word;
 use highwater_connector::{Dialect, TableDescription};
-use serde_json::json;
 
+use super::reads::{Reads, Scope, Spans};
 use super::{LetterOutcome, NO_ORIGIN, Outcomes};
-use crate::dead_letters::reread::{self, Reread, Rows};
-use crate::dead_letters::{Letter, LetterId};
+use crate::dead_letters::reread::{self, Group, Reread, Rows};
+use crate::dead_letters::{Letter, LetterId, Queue};
 use crate::herder::{Herder, Refusal};
 use crate::plan::SourcePipeline;
 
@@ -21,8 +21,11 @@ pub(super) async fn all(
     herder: &Herder,
     letters: &[Letter],
     removes_rows: bool,
-    swept_tables: &mut BTreeSet<String>,
+    queue: &mut Queue<'_>,
+    reads: &mut Reads,
 ) -> Result<Outcomes, Refusal> {
+    let swept_tables = &mut queue.resolved.swept_tables;
+    let spans: Spans = letters.iter().map(|letter| (letter.id, letter.span_start)).collect();
     let (mut outcomes, mut topics) = (Outcomes::new(), BTreeMap::<_, Vec<_>>::new());
     for letter in letters {
         topics
@@ -52,10 +55,22 @@ pub(super) async fn all(
             }
         }
         for (table, letters) in tables {
-            let requested = Box::pin(request(herder, &source.name, &table, &letters)).await;
-            let outcome =
-                requested.unwrap_or_else(|refusal| LetterOutcome::Failed(refusal.message()));
-            outcomes.extend(letters.keys().map(|id| (*id, outcome.clone())));
+            for Group { condition, letters } in reread::grouped(&letters) {
+                let scope = Scope {
+                    sink: queue.connector.clone(),
+                    topic_id: queue.resolved.topic_id.clone(),
+                    source: source.name.clone(),
+                    table: table.clone(),
+                    condition,
+                };
+                let own = letters.iter().filter_map(|id| Some((*id, *spans.get(id)?))).collect();
+                let detail = describe(&scope);
+                let outcome = match Box::pin(reads.add(herder, scope, own)).await {
+                    Ok(()) => LetterOutcome::Requested(detail),
+                    Err(refusal) => LetterOutcome::Failed(refusal.message()),
+                };
+                outcomes.extend(letters.iter().map(|id| (*id, outcome.clone())));
+            }
             swept_tables.extend(letters.values().any(|rows| *rows == Rows::Sweep).then_some(table));
         }
     }
@@ -86,31 +101,9 @@ fn plan(
     Ok(read)
 }
 
-async fn request(
-    herder: &Herder,
-    source: &str,
-    table: &str,
-    letters: &TableLetters,
-) -> Result<LetterOutcome, Refusal> {
-    let keys = letters.values().map(|rows| match rows {
-        Rows::Matching(condition) => Some(condition.as_str()),
-        Rows::All | Rows::Sweep => None,
-    });
-    let extent = if let Some(keys) = keys.collect::<Option<BTreeSet<_>>>() {
-        for condition in reread::joined(keys) {
-            herder
-                .order(source, "snapshot", &json!({ "tables": [table], "where": condition }))
-                .await?;
-        }
-        "the key in"
-    } else {
-        herder.order(source, "snapshot", &json!({ "tables": [table] })).await?;
-        "all of"
-    };
-    Ok(LetterOutcome::Requested(format!(
-        "a read of {extent} {table}; see highwater snapshot {} --status",
-        shell_word(source)
-    )))
+fn describe(Scope { source, table, condition, .. }: &Scope) -> String {
+    let extent = if condition.is_some() { "the key in" } else { "all of" };
+    format!("a read of {extent} {table}; see highwater snapshot {} --status", shell_word(source))
 }
 
 /// Returns the dialect of a source's conditions, unless transforms may have changed its keys.
