@@ -69,7 +69,7 @@ class Image(Sandbox):
 
         embedded = []
         for crate in self.folder.glob("crates/*"):
-            for file in crate.glob("src/**/*.rs"):
+            for file in set(crate.glob("src/**/*.rs")) - set(crate.glob("src/**/tests.rs")):
                 for path in EMBEDDED.findall(TEST_CODE.sub("", file.read_text())):
                     embedded.append(file.parent / path.replace("$CARGO_MANIFEST_DIR", str(crate)))
         self.assertTrue(embedded)
