@@ -2,6 +2,7 @@
 
 # suite: part=remedies/iceberg-sink full
 
+import json
 import shutil
 
 from testing.e2e.destinations import destination_test
@@ -73,3 +74,40 @@ class Remedies(destination_test.IcebergDestination):
         self.stop()
         self.move_offset(100)
         self.recover("ICEBERG_POSITION_LOST")
+
+    def test_a_damaged_file(self):
+        file = self.stopped_metadata()
+        content = file.read_text()
+        file.write_text(content[:-20])
+        self.resume()
+        self.recover("ICEBERG_TABLE_INVALID", "restore the file", lambda: file.write_text(content))
+
+    def test_a_rollback(self):
+        file = self.stopped_metadata()
+        content = file.read_text()
+        metadata = json.loads(content)
+        oldest = metadata["snapshots"][0]["snapshot-id"]
+        metadata["current-snapshot-id"] = metadata["refs"]["main"]["snapshot-id"] = oldest
+        file.write_text(json.dumps(metadata))
+        self.resume()
+        newest = json.loads(content)["current-snapshot-id"]
+        self.assertNotEqual(oldest, newest)
+        self.recover("ICEBERG_ROLLED_BACK", f"make snapshot {newest} current", lambda: file.write_text(content))
+
+    def test_a_folder_that_is_not_allowed(self):
+        self.lake.mkdir()
+        outside = self.folder / "outside"
+        outside.mkdir()
+        (self.lake / "public").symlink_to(outside)
+        self.create()
+        self.insert("first")
+        self.recover("ICEBERG_REJECTED", "correct the", (self.lake / "public").unlink)
+        self.assertEqual(list(outside.iterdir()), [])
+
+    def stopped_metadata(self):
+        self.start()
+        self.insert("third")
+        self.expect("third")
+        self.stop()
+        folder = self.lake / "public/bag/metadata"
+        return folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json"
