@@ -60,7 +60,9 @@ impl<O: RecordOutput> Engine<O> {
         ];
         let rows = chunk.row_count();
         let is_baseline = self.snapshots.progress.is_baseline();
-        if !is_baseline {
+        if is_baseline {
+            self.note_baseline(&chunk);
+        } else {
             self.repair_with(&chunk);
         }
         let mut after = self.snapshots.progress.clone();

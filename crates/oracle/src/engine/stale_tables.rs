@@ -9,6 +9,7 @@ use super::Engine;
 use super::output::RecordOutput;
 use super::snapshot_reader::Chunk;
 use crate::TableName;
+use crate::position::table_flags;
 use crate::schema::ddl_class::exchanges_with;
 use crate::schema::{Ddl, Effect, LayoutVersion, silent_change};
 
@@ -69,6 +70,31 @@ impl<O: RecordOutput> Engine<O> {
         self.change_marks(|marks| {
             marks.insert(table.to_string(), false);
         });
+        self.change_baselines(|baselines| {
+            baselines.remove(&table.to_string());
+        });
+    }
+
+    /// Notes the progress of a stale table's baseline. New consumers can start from it only if it
+    /// began after the table last became stale.
+    pub(super) fn note_baseline(&mut self, chunk: &Chunk) {
+        self.change_baselines(|baselines| {
+            if chunk.after.is_none() || baselines.contains_key(&chunk.table) {
+                baselines.insert(chunk.table.clone(), chunk.is_last);
+            }
+        });
+    }
+
+    /// Changes the stale tables' baselines, and forgets those of tables that are not stale.
+    fn change_baselines(&mut self, change: impl FnOnce(&mut BTreeMap<String, bool>)) {
+        let before = table_flags(self.progress.position().base.stale_baselines.as_deref());
+        let (mut baselines, marks) = (before.clone(), self.marks());
+        change(&mut baselines);
+        baselines.retain(|table, _| marks.contains_key(table));
+        if baselines != before {
+            self.progress.base().stale_baselines =
+                serde_json::to_string(&baselines).ok().filter(|_| !baselines.is_empty());
+        }
     }
 
     /// Removes a table from the list of stale tables when `chunk` completes a full snapshot of it.
@@ -102,8 +128,7 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     fn marks(&self) -> Marks {
-        let stored = self.progress.position().base.stale_tables.as_deref();
-        stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        table_flags(self.progress.position().base.stale_tables.as_deref())
     }
 
     fn change_marks(&mut self, change: impl FnOnce(&mut Marks)) {
@@ -113,6 +138,7 @@ impl<O: RecordOutput> Engine<O> {
         if marks != before {
             self.progress.base().stale_tables =
                 serde_json::to_string(&marks).ok().filter(|_| !marks.is_empty());
+            self.change_baselines(|_| {});
         }
     }
 }

@@ -44,9 +44,17 @@ pub struct Base {
     /// The tables that need a snapshot because DDL changed their rows without change records, as
     /// JSON text.
     pub(crate) stale_tables: Option<String>,
+    /// The stale tables of which a baseline has begun since they became stale, as JSON text. The
+    /// value is true once that baseline is complete.
+    pub(crate) stale_baselines: Option<String>,
     /// The SCN at which the connector first started capturing, and the transactions that were open
     /// at that time.
     pub floor: Option<StartFloor>,
     /// Offset fields that this release does not know. They are written back unchanged.
     pub extras: Map<String, Value>,
+}
+
+/// Parses `Base::stale_tables` or `Base::stale_baselines`.
+pub(crate) fn table_flags(stored: Option<&str>) -> BTreeMap<String, bool> {
+    stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }

@@ -37,6 +37,7 @@ use crate::{Code, Cursor, Identity, Marks, OracleError, RedoThread};
 
 pub use available::Available;
 pub use base::Base;
+pub(crate) use base::table_flags;
 pub use journaled::{Chunks, Journaled};
 pub use lanes::{Acknowledged, CommitMark, CommitPoint, Lane, Lanes};
 pub use ledger::Released;

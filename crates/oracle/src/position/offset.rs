@@ -17,7 +17,7 @@ use crate::{Identity, OracleError, RedoPoint, Scn, TransactionKey};
 const VERSION: u64 = 1;
 
 /// All fields of an offset.
-pub const FIELDS: [&str; 31] = [
+pub const FIELDS: [&str; 32] = [
     "v",
     "resume_scn",
     "resume_rs_id",
@@ -46,6 +46,7 @@ pub const FIELDS: [&str; 31] = [
     "skipped_from_scn",
     "snapshot_pending",
     "stale_tables",
+    "stale_baselines",
     "start_floor_scn",
     "start_open_scn",
     "start_open_xids",
@@ -106,6 +107,7 @@ impl Position {
             ("snapshot", &base.snapshot),
             ("snapshot_pending", &base.snapshot_pending),
             ("stale_tables", &base.stale_tables),
+            ("stale_baselines", &base.stale_baselines),
             ("signal_topic", &base.signal_topic),
             ("debezium_signal_topic", &base.debezium_signal_topic),
         ];
@@ -194,6 +196,7 @@ fn base(fields: Fields<'_>) -> Result<Base, OracleError> {
         skipped_from: fields.scn("skipped_from_scn")?,
         snapshot_pending: text("snapshot_pending")?,
         stale_tables: text("stale_tables")?,
+        stale_baselines: text("stale_baselines")?,
         floor: floor(fields)?,
         extras: extras(fields.0),
     })

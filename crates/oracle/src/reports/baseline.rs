@@ -8,7 +8,7 @@ use highwater_cdc::snapshot::{Pending, Request, Signal};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, SourceOffset, name_parts};
 
 use crate::TableName;
-use crate::position::Position;
+use crate::position::{Position, table_flags};
 use crate::settings::Settings;
 use crate::snapshot::{Snapshot, SnapshotMode};
 
@@ -44,10 +44,16 @@ pub(super) async fn report(
     let Pending(pending) = Pending::read(stored.base.snapshot_pending.as_deref());
     // The engine runs one snapshot at a time, and rejects a baseline meanwhile.
     let is_busy = progress.is_running() || !pending.is_empty() || !progress.queued.is_empty();
+    let stale = table_flags(stored.base.stale_tables.as_deref());
+    let read_since = table_flags(stored.base.stale_baselines.as_deref());
     let state = |table: &String| {
-        let is_running = progress.is_baseline() && progress.wants(&name_parts(table).join("."));
-        if is_running || requested.contains(table) {
+        let name = name_parts(table).join(".");
+        let is_stale = stale.contains_key(&name) && read_since.get(&name) != Some(&true);
+        let is_running = progress.is_baseline() && progress.wants(&name);
+        if is_running || requested.contains(table) || (is_stale && is_busy) {
             ReadState::Baseline
+        } else if is_stale {
+            ReadState::Stale
         } else if is_busy {
             ReadState::Snapshot
         } else {
