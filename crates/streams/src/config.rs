@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use highwater_cdc::baseline::Baselines;
+use highwater_cdc::encode::ValueModes;
 use highwater_cdc::rules::OldValues;
 use highwater_kafka::Bootstrap;
 
 /// A callback that returns the name and state of the connector that writes a topic.
 pub type WriterOf = Arc<dyn Fn(&str) -> Option<(String, &'static str)> + Send + Sync>;
+
+/// A callback that returns the Debezium value formats of a topic's source, if it uses them.
+pub type ModesOf = Arc<dyn Fn(&str) -> Option<ValueModes> + Send + Sync>;
 
 /// A callback that asks a topic's source for the tables whose old rows it does not log. It returns
 /// `None` if the source does not answer.
@@ -32,6 +36,8 @@ pub struct StreamsConfig {
     pub writer_of: WriterOf,
     /// The callback with which rules are checked. The default reports no tables.
     pub old_values_of: OldValuesOf,
+    /// The callback with which comparisons are checked. The default reports no formats.
+    pub modes_of: ModesOf,
     /// The service that finds and requests snapshots. Without it, `begin=snapshot` is rejected.
     pub baselines: Option<Arc<dyn Baselines>>,
     /// Limits and timeouts.
@@ -48,6 +54,7 @@ impl StreamsConfig {
             has_tls: false,
             writer_of: Arc::new(|_| None),
             old_values_of: Arc::new(|_| Box::pin(async { Some(Vec::new()) })),
+            modes_of: Arc::new(|_| None),
             baselines: None,
             limits: Limits::default(),
         }

@@ -55,7 +55,7 @@ mod time;
 #[cfg(test)]
 mod tests;
 
-pub use config::{Limits, OldValuesOf, StreamsConfig, WriterOf};
+pub use config::{Limits, ModesOf, OldValuesOf, StreamsConfig, WriterOf};
 pub use counters::describe_metrics;
 pub use error::StreamsError;
 pub use retention::Retention;

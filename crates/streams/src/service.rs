@@ -6,6 +6,7 @@ use highwater_cdc::rules::Warning;
 use highwater_kafka::KafkaError;
 use tokio::sync::{Mutex, MutexGuard, Semaphore};
 
+use crate::api_error::ApiError;
 use crate::config::StreamsConfig;
 use crate::registry::lease::Leases;
 use crate::registry::store;
@@ -30,9 +31,17 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    /// Returns a stream, even if another server has only just created it.
+    pub(crate) async fn stream(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
+        if self.config.is_shared && self.registry.known(name).is_err() {
+            drop(self.turn().await?);
+        }
+        self.registry.get(name)
+    }
+
     /// Returns the warnings about a stream's rules and masks.
     pub(crate) async fn warnings(&self, stream: &Stream) -> Vec<Warning> {
-        stream.checker.warnings(&stream.resource, &self.schemas, &self.config.old_values_of).await
+        stream.checker.warnings(&stream.resource, &self.schemas, &self.config).await
     }
 
     /// Acquires the lock for changing streams, and first loads the changes made by other servers.

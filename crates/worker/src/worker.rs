@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use highwater_cdc::baseline::Baselines;
+use highwater_cdc::encode::ValueModes;
 use highwater_cdc::rules::{OLD_VALUES_REPORT, OldValues};
 use highwater_connector::{ConnectorError, Finding};
 use highwater_kafka::{ErrorCode, KafkaError};
@@ -115,6 +116,11 @@ impl Worker {
             Err(Refusal::Unknown(..)) => Some(Vec::new()),
             Err(_) => None,
         }
+    }
+
+    /// Returns the Debezium value formats of the source that writes `topic`, if it uses them.
+    pub fn value_modes(&self, topic: &str) -> Option<ValueModes> {
+        ValueModes::read(&self.herder.source_writing(topic)?.config, true).ok()?
     }
 
     /// Returns the topic with the connectors' configurations, which contain passwords.

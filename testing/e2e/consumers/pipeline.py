@@ -9,7 +9,6 @@ from testing.e2e.consumers.workload import COLUMNS, schema
 from testing.support import kafka, mysql, postgres, processes
 from testing.support.barrier import await_barrier
 from testing.support.server import Server, build
-from testing.support.waiting import wait_until
 
 
 class Pipeline:
@@ -42,10 +41,6 @@ class Pipeline:
         server.rest("POST", "/connectors", {"name": "shop", "config": config})
         await_barrier(server, "shop")
         server.rest("POST", "/services/v2/stream/shop", {"source": {"trail": "shop"}})
-        wait_until(
-            "every server knows the stream",
-            lambda: all(server.responds("/services/v2/stream/shop") for server in self.servers),
-        )
 
     def rows(self, table: str) -> list[str]:
         """Returns a table's rows, as its database prints them."""

@@ -3,9 +3,13 @@
 # suite: only=.Slow. full
 
 import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from itertools import takewhile
 
 from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, SinkTest
 from testing.support.http_sink import SECRET, Receiver
+from testing.support.websocket import WebSocket
 
 
 class BaselineTest(SinkTest):
@@ -129,6 +133,61 @@ class Baselines(BaselineTest):
 
 
 class Slow(BaselineTest):
+    def test_a_hundred_consumers_share_a_read(self):
+        self.capture()
+        self.log("lost")
+        self.expire()
+        self.highwater("stream", "create", "crowd", "--trail", self.name)
+
+        def read(_):
+            url = f"ws://{self.server.http}/services/v2/stream/crowd?begin=snapshot&heartbeat=30"
+            with closing(WebSocket(url)) as socket:
+                records = (record for message in socket.messages() for record in json.loads(message))
+                before = takewhile(lambda record: record.get("op_type") != "CAUGHT_UP", records)
+                return [record["after"]["note"] for record in before if record.get("after")]
+
+        with ThreadPoolExecutor(100) as pool:
+            self.assertEqual(list(pool.map(read, range(100))), [["first", "lost"]] * 100)
+        self.log("later")
+        self.assertEqual(self.trail().count("snapshot_begin"), 1)
+
+    def test_now_on_a_topic_that_appears_later(self):
+        self.hook("now", begin="now", **{"consumer.override.metadata.max.age.ms": "3000"})
+        status = f"/connectors/{self.name}-now/status"
+        self.wait("the sink waits for its topic", lambda: "Waiting for" in str(self.server.rest("GET", status)))
+        self.capture()
+        self.receives("now", "first")
+        with self.assertRaisesRegex(Exception, "cannot be now with topics.regex"):
+            self.hook("any", begin="now", topics="", **{"topics.regex": "shop.*"})
+
+    def test_an_uncaptured_table_is_not_sent(self):
+        self.source("CREATE TABLE u (id int PRIMARY KEY, note text)")
+        self.capture()
+        self.source("INSERT INTO u VALUES (1, 'uncaptured')")
+        self.log("kept")
+        self.highwater("connector", "patch", f"{self.name}-source", "table.include.list=public.t")
+        self.log("later")
+        for label in ("one", "two"):
+            self.hook(label, begin="snapshot")
+            self.receives(label, "first", "kept", "later")
+        self.assertEqual(self.trail().count("snapshot_begin"), 3)
+
+    def test_incomplete_history_and_its_remedy(self):
+        self.capture({"snapshot.mode": "no_data"})
+        self.log("lost")
+        self.expire()
+        self.log("kept")
+        self.create()
+        self.expect("kept")
+        self.server.kill()
+        self.server.start()
+        self.wait("the doctor warns", lambda: "SINK_HISTORY_INCOMPLETE" in self.highwater("doctor", check=False))
+        self.assertIn("SINK_HISTORY_INCOMPLETE", self.highwater("status", check=False))
+        self.highwater("snapshot", f"{self.name}-source", "public.t", "--wait")
+        self.highwater("connector", "patch", self.name, "begin=earliest")
+        self.shows("SELECT note FROM t", "first", "lost", "kept")
+        self.has_no_warning()
+
     def test_a_failed_read_and_its_remedy(self):
         self.source("CREATE ROLE reader LOGIN REPLICATION SUPERUSER PASSWORD 'reader-password'")
         self.capture({"database.user": "reader", "database.password": "reader-password"})

@@ -1,6 +1,7 @@
 """Rules, typed values and shards, from a real PostgreSQL server to `highwater stream tail`."""
 
 import json
+import re
 from decimal import Decimal
 
 from testing.support.postgres_source import Cluster, PostgresTest
@@ -39,6 +40,23 @@ class Selection(PostgresTest):
         self.wait("the warning ends", lambda: "warning" not in self.highwater("stream", "show", self.name))
         self.sql("UPDATE t SET note = 'us' WHERE id = 1; UPDATE t SET note = 'eu' WHERE id = 2")
         self.assertEqual(self.tail(1)[0]["after"], {"id": 2, "note": "eu"})
+
+    def test_encoded_columns_warn(self):
+        self.sql("ALTER TABLE t ADD total numeric(9,2), ADD day date, REPLICA IDENTITY FULL")
+        plain = dict.fromkeys(["key.converter.schemas.enable", "value.converter.schemas.enable"], "false")
+        plain |= dict.fromkeys(["key.converter", "value.converter"], "org.apache.kafka.connect.json.JsonConverter")
+        self.topic = f"{self.name}.public.t"
+        self.administer("CREATE PUBLICATION dbz_publication FOR ALL TABLES")
+        self.start({"debezium.defaults": "true", "topic.routing": "table"} | plain)
+        rule = json.dumps({"where": {"total": {"gt": 5}, "day": {"gt": "2024-01-01"}}})
+        output = self.highwater("stream", "create", self.name, "--topic", self.topic, "--include", rule)
+        settings = re.findall(r"set (\S+) on the source", output)
+        self.assertEqual(len(settings), 2, output)
+        self.highwater("connector", "patch", self.name, *settings)
+        self.sql("""INSERT INTO t (id, total, day)
+            VALUES (11, 1, '2025-01-01'), (12, 9, '2023-01-01'), (13, 9, '2025-01-01')""")
+        self.assertEqual(self.tail(1)[0]["after"]["id"], 13)
+        self.wait("the warnings end", lambda: "warning" not in self.highwater("stream", "show", self.name))
 
     def test_typed_values_equal_to_jsonb(self):
         self.sql(r"""ALTER TABLE t

@@ -48,6 +48,8 @@ pub struct SnapshotIndex {
     marks: BTreeMap<String, Vec<Mark>>,
     /// The offset of each table's newest gap record.
     gaps: BTreeMap<String, i64>,
+    /// The offset of each table's newest record other than DDL, unless its name is void since.
+    last_records: BTreeMap<String, i64>,
     generation: Option<Generation>,
     /// The first offset of the newest generation. Changes may have been skipped before it.
     generation_start: i64,
@@ -69,6 +71,7 @@ impl SnapshotIndex {
     pub fn forget_before(&mut self, log_start: i64) {
         self.advance(log_start);
         self.gaps.retain(|_, offset| *offset >= log_start);
+        self.last_records.retain(|_, offset| *offset >= log_start);
         self.marks.retain(|_, marks| {
             marks.retain(|mark| mark.offset >= log_start);
             !marks.is_empty()
@@ -89,13 +92,13 @@ impl SnapshotIndex {
         if self.generation.replace(hw.generation) != Some(hw.generation) {
             self.generation_start = offset;
         }
-        // Marks, DDL and gaps are JSON whatever the converter, and only gaps have a key.
-        let text = str::from_utf8(value.unwrap_or_default()).unwrap_or_default();
-        if key.is_some() && !text.contains(r#""op":"gap""#) {
-            return;
-        }
         let Ok(event) = ChangeEvent::decode(offset, key, value, headers) else { return };
         let Some(table) = event.qualified_table() else { return };
+        match self.last_records.get_mut(table) {
+            _ if event.operation == Operation::Ddl => {}
+            Some(last) => *last = offset,
+            None => _ = self.last_records.insert(table.to_owned(), offset),
+        }
         let mut add = |table: &str, kind| {
             self.marks.entry(table.to_owned()).or_default().push(Mark { offset, kind });
         };
@@ -104,7 +107,12 @@ impl SnapshotIndex {
                 add(table, Kind::Begin { is_baseline: is_baseline(headers) })
             }
             Operation::SnapshotEnd => add(table, Kind::End),
-            Operation::Ddl => voided_names(&event).iter().for_each(|name| add(name, Kind::Void)),
+            Operation::Ddl => {
+                for name in voided_names(&event) {
+                    self.last_records.remove(&name);
+                    add(&name, Kind::Void);
+                }
+            }
             Operation::Gap if !is_baseline(headers) => {
                 self.gaps.insert(table.to_owned(), offset);
             }
@@ -138,6 +146,12 @@ impl SnapshotIndex {
         let is_continued = self.generation_start < start.offsets.end
             && self.gaps.get(table).is_none_or(|gap| *gap < start.offsets.end);
         (start.is_complete && is_continued).then_some(start.offsets)
+    }
+
+    /// Returns the offset of the newest record of the selected tables. DDL does not count, nor do
+    /// the records before a rename or drop, which every filter hides.
+    pub fn last_record(&self, selects: impl Fn(&str) -> bool) -> Option<i64> {
+        self.last_records.iter().filter(|(table, _)| selects(table)).map(|(_, last)| *last).max()
     }
 
     /// Returns the offset after the last mark, rename or drop.

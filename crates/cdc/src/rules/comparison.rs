@@ -103,6 +103,8 @@ pub(super) fn timestamp(text: &str) -> Option<i128> {
         _ => {}
     }
     let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |rest| (rest, " BC"));
+    // The time mode `isostring` also ends a date with Z.
+    let text = text.strip_suffix('Z').unwrap_or(text);
     let (date, time) = text.split_once([' ', 'T']).unwrap_or((text, "00:00:00"));
     if date.len() > MAX_DATE_LENGTH {
         return None;

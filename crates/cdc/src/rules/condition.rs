@@ -148,6 +148,11 @@ impl Condition {
         results.min().unwrap_or(Match::Yes)
     }
 
+    /// Returns true if a test depends on the value, and not only on whether it is NULL.
+    pub(super) fn compares(&self) -> bool {
+        self.0.keys().any(|operator| *operator != Operator::IsNull)
+    }
+
     /// Returns true if every operand can be compared with values of this type.
     pub(super) fn can_compare(&self, kind: ValueType) -> bool {
         let sample = Value::from(match kind {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::name_parts;
+use highwater_connector::{Column, name_parts};
 use serde::{Deserialize, Serialize};
 
 use super::condition::RowValues;
@@ -13,6 +13,7 @@ use super::lineage::{Aliases, DescribedTable};
 use super::masks::{Masks, SO_FAR};
 use super::value_type::ValueType;
 use crate::decode::{ChangeEvent, Operation};
+use crate::encode::{DecimalMode, ValueModes};
 
 /// The name of the source report that lists [`OldValues`].
 pub const OLD_VALUES_REPORT: &str = "old-values";
@@ -114,7 +115,59 @@ fn column_warnings(
     warnings
 }
 
+/// Returns the remedy if these modes encode a column, so that it differs from the database's text.
+fn encoding_remedy(column: &Column, modes: &ValueModes) -> Option<&'static str> {
+    const ENCODED: [&str; 12] = [
+        "bytea",
+        "binary",
+        "varbinary",
+        "raw",
+        "blob",
+        "bit",
+        "interval",
+        "hstore",
+        "point",
+        "geometry",
+        "geography",
+        "vector",
+    ];
+    let source_type = column.source_type.to_ascii_lowercase();
+    let name = source_type.split(['(', ' ']).next()?.rsplit('.').next()?;
+    let is_encoded = ENCODED.contains(&name) || source_type.ends_with("[]");
+    match (ValueType::of(&source_type), column.json_type.as_str()) {
+        (ValueType::Decimal, "string") if modes.decimal == DecimalMode::Precise => {
+            Some("test another column, or set decimal.handling.mode=string on the source")
+        }
+        (ValueType::Timestamp | ValueType::Time, "number") => {
+            Some("test another column, or set time.precision.mode=isostring on the source")
+        }
+        (ValueType::Number, "string") => Some("test another column"),
+        (ValueType::Other, "string" | "number") if is_encoded => Some("test another column"),
+        _ => None,
+    }
+}
+
 impl Rules {
+    /// Warns about each comparison with a column that the source's value modes encode.
+    pub fn encoded_columns(&self, tables: &[DescribedTable], modes: &ValueModes) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for DescribedTable { description, aliases } in newest(tables) {
+            for (number, filter) in self.filters_of(&description.table, aliases) {
+                for (name, _) in filter.conditions.iter().filter(|(_, tests)| tests.compares()) {
+                    let Some(column) = aliases.column(aliases.current_name(name)) else { continue };
+                    let Some(remedy) = encoding_remedy(column, modes) else { continue };
+                    let what = format!(
+                        "rule {number} compares column {} of {}, which the source encodes in \
+                         Debezium's format, so the rule can pass or drop the wrong rows; {remedy}",
+                        column.name, description.table
+                    );
+                    warnings.push(Warning::new(Warning::UNDECIDABLE, what));
+                }
+            }
+        }
+        warnings
+    }
+
     /// Warns about each rule that needs old values which the source reports as not logged.
     pub fn undecidable(&self, tables: &[DescribedTable], partial: &[OldValues]) -> Vec<Warning> {
         let mut warnings = Vec::new();

@@ -343,6 +343,8 @@ async fn start_streams(
     );
     config.limits.linger = settings.stream_linger;
     config.limits.lookup_slack = settings.stream_lookup_slack;
+    let sources = worker.clone();
+    config.modes_of = Arc::new(move |topic| sources.value_modes(topic));
     config.baselines = Some(worker.baselines());
     config.writer_of = Arc::new(move |topic| worker.writer_of(topic));
     config.is_shared = settings.apache.is_some();

@@ -66,7 +66,7 @@ async fn describe(
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    Ok(as_yaml(&document(&service, &*service.registry.get(&name)?, &headers)))
+    Ok(as_yaml(&document(&service, &*service.stream(&name).await?, &headers)))
 }
 
 /// Handles a request that edits a stream's AsyncAPI document. The YAML body is either the whole
@@ -88,7 +88,7 @@ async fn edit(
     };
     let given = serde_saphyr::from_slice(&body)
         .map_err(|error| malformed(format!("the request body is not valid YAML: {error}")))?;
-    let before = document(&service, &*service.registry.get(&name)?, &headers);
+    let before = document(&service, &*service.stream(&name).await?, &headers);
     let mut after = before.clone();
     merge(&mut after, &given);
     let edits = asyncapi::difference(before, after);
@@ -113,7 +113,7 @@ async fn show_or_connect(
     Path(name): Path<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let stream = service.registry.get(&name)?;
+    let stream = service.stream(&name).await?;
     if upgrade::is_asked_for(request.headers()) {
         return upgrade::connect(&service, &stream, request).await;
     }

@@ -53,7 +53,7 @@ pub(crate) async fn show(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let stream = service.registry.get(&name)?;
+    let stream = service.stream(&name).await?;
     let mut status = brief(&stream);
     let sessions = stream.sessions();
     status["sessions"] = sessions.iter().map(|session| describe(session)).collect();
@@ -68,7 +68,7 @@ pub(crate) async fn retention(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
 ) -> Result<Json<Retention>, ApiError> {
-    Ok(Json(retention::measure(service.log.as_ref(), &*service.registry.get(&name)?).await?))
+    Ok(Json(retention::measure(service.log.as_ref(), &*service.stream(&name).await?).await?))
 }
 
 fn brief(stream: &Stream) -> Value {

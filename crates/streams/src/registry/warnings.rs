@@ -7,7 +7,7 @@ use highwater_cdc::rules::{self, OldValues, Warning};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::config::OldValuesOf;
+use crate::config::{OldValuesOf, StreamsConfig};
 use crate::resource::Resource;
 use crate::source::schema_cache::SchemaCache;
 
@@ -51,10 +51,10 @@ impl Checker {
         &self,
         resource: &Resource,
         schemas: &SchemaCache,
-        old_values_of: &OldValuesOf,
+        config: &StreamsConfig,
     ) -> Vec<Warning> {
         let started = Some(Instant::now());
-        let found = self.check(resource, schemas, old_values_of).await;
+        let found = self.check(resource, schemas, config).await;
         let warnings = found.iter().map(|warning| warning.what.clone()).collect();
         *self.latest.lock() = LatestCheck { started, warnings };
         found
@@ -64,7 +64,7 @@ impl Checker {
         &self,
         resource: &Resource,
         schemas: &SchemaCache,
-        old_values_of: &OldValuesOf,
+        config: &StreamsConfig,
     ) -> Vec<Warning> {
         let Resource { rules, masks, .. } = resource;
         if masks.is_empty() && rules.is_empty() {
@@ -80,8 +80,11 @@ impl Checker {
             }
         };
         let mut warnings = rules::warnings(rules, masks, &tables);
+        if let Some(modes) = (config.modes_of)(&source.topic) {
+            warnings.extend(rules.encoded_columns(&tables, &modes));
+        }
         if rules.tests_columns() {
-            match self.old_values(source.topic, old_values_of).await {
+            match self.old_values(source.topic, &config.old_values_of).await {
                 Some(partial) => warnings.extend(rules.undecidable(&tables, &partial)),
                 None => {
                     let what = "the source did not answer, so it is unknown whether it logs the old \

@@ -238,6 +238,11 @@ impl SinkSettings {
         let begin = match config.text(BEGIN) {
             "snapshot" => Some(Begin::Snapshot),
             "earliest" => Some(Begin::Earliest),
+            "now" if config.given(TOPICS_REGEX).is_some() => {
+                let what = "cannot be now with topics.regex, because a topic that is created while \
+                            the sink is stopped would lose its first records; list the topics";
+                return Err(vec![Problem::new(BEGIN, what)]);
+            }
             "now" => Some(Begin::Now),
             _ => None,
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
 use tokio::task::JoinSet;
 
-use super::{sinks, stale};
+use super::{history, sinks, stale};
 use crate::config::{WithoutEffect, client_overrides, masking};
 use crate::herder::{Herder, Refusal};
 use crate::rest::forward;
@@ -108,6 +108,7 @@ async fn of_connector(herder: Arc<Herder>, name: String) -> Vec<Finding> {
         .map_or_else(|_| Vec::new(), |status| of_status(&herder, &name, &status));
     findings.extend(of_still(&herder, &name, impact(&herder, &name)));
     findings.extend(of_moves(&herder, &name));
+    findings.extend(history::examine(&herder, &name));
     findings.extend(stale::examine(&herder, &name).await);
     findings.extend(sinks::examine(&herder, &name).await);
     let failed = findings.iter().any(|finding| finding.severity == Severity::Error);

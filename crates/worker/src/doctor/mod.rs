@@ -3,6 +3,7 @@
 //! This module may import from every other module of the crate.
 
 pub(crate) mod connectors;
+mod history;
 pub(crate) mod kafka;
 mod sinks;
 mod stale;

@@ -34,6 +34,9 @@ const ATTEMPTS: u32 = 3;
 /// The time for which a table is not requested after its last attempt has failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
+/// The time that a source gets to list a new table whose records are already in the trail.
+const LISTING_TIME: Duration = Duration::from_secs(3);
+
 const FAILED: &str = "BASELINE_FAILED";
 
 /// The trails on which consumers have started, by topic.
@@ -51,6 +54,8 @@ struct Trail {
     scan: TrailScan,
     source: Option<Arc<Source>>,
     attempts: BTreeMap<String, Attempts>,
+    /// The time at which the last record of an unlisted table was first noticed, by its offset.
+    unlisted: BTreeMap<i64, Instant>,
 }
 
 /// The source connector of a trail, as of one moment.
@@ -72,6 +77,32 @@ struct Attempts {
 }
 
 impl Trail {
+    /// Rules out the snapshots that begin before the last record of a table that is no longer
+    /// captured. The consumer would get a copy of that table that is never updated, and its stored
+    /// position cannot say which tables to hide.
+    fn avoid_uncaptured(
+        &mut self,
+        wanted: &mut BTreeMap<String, ReadState>,
+        wants: impl Fn(&str) -> bool,
+    ) {
+        let index = &self.scan.index;
+        let is_unlisted = |table: &str| wants(table) && !wanted.contains_key(table);
+        let Some(last) = index.last_record(is_unlisted) else { return };
+        self.unlisted.retain(|_, noticed| noticed.elapsed() < FAILURE_PAUSE);
+        let noticed = *self.unlisted.entry(last).or_insert_with(Instant::now);
+        for (table, state) in wanted {
+            if index.snapshot(table).is_none_or(|offsets| offsets.start > last) {
+                continue;
+            }
+            match state {
+                ReadState::Idle if noticed.elapsed() >= LISTING_TIME => *state = ReadState::Stale,
+                // This state makes the consumer wait without a request.
+                ReadState::Idle | ReadState::Snapshot => *state = ReadState::Baseline,
+                _ => {}
+            }
+        }
+    }
+
     /// Forgets the attempts of consumers that have left, and keeps those for `tables` in force.
     fn note_awaited(&mut self, tables: &BTreeMap<String, ReadState>) {
         self.attempts.retain(|_, past| past.awaited.elapsed() < FAILURE_PAUSE);
@@ -197,6 +228,9 @@ impl Baselines for Herder {
         let scanned = trail.scan.advance(&self.shared.cluster, topic, i64::MAX).await;
         if !scanned.map_err(|error| log_error(&error))? {
             return Ok(Answer::Waiting(format!("Searching topic {topic} for snapshots")));
+        }
+        if source.report.takes_requests {
+            trail.avoid_uncaptured(&mut wanted, wants);
         }
         let Missing { tables, to_request } =
             match baseline::plan(&trail.scan.index, &wanted, &source.ancestors) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::encode::ValueModes;
 use highwater_cdc::rules::{self, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Rules, Warning};
 use highwater_connector::{OwnRecord, SideTopics as _, TableDescription};
 use tokio::time::timeout;
@@ -48,6 +49,9 @@ impl Herder {
             {
                 warnings.extend(rules.undecidable(&tables, &partial));
             }
+            if let Ok(Some(modes)) = ValueModes::read(&source.config, true) {
+                warnings.extend(rules.encoded_columns(&tables, &modes));
+            }
             all_tables.extend(tables);
         }
         warnings.extend(rules::warnings(&rules, &masks, &all_tables));
@@ -74,7 +78,7 @@ impl Herder {
     }
 
     /// Returns the pipeline of the source connector that writes a topic.
-    pub(super) fn source_writing(&self, topic: &str) -> Option<Arc<SourcePipeline>> {
+    pub(crate) fn source_writing(&self, topic: &str) -> Option<Arc<SourcePipeline>> {
         let mut plans = self.names().into_iter().filter_map(|name| self.plan(&name).ok());
         let plan = plans.find(|plan| {
             plan.topics.as_ref().is_some_and(|topics| ownership::writes(topics, topic))

@@ -80,6 +80,17 @@ impl OffsetStore {
         Ok(book.entries.get(&(connector.to_owned(), canonical(partition))).cloned())
     }
 
+    /// Returns the newest record of one source partition that precedes every open transaction.
+    pub(crate) async fn find_stable(
+        &self,
+        connector: &str,
+        partition: &SourcePartition,
+    ) -> Result<Option<StoredOffset>, KafkaError> {
+        let Book { replay, entries } = &mut *self.book.lock().await;
+        replay.read_stable(&mut |record| apply(entries, &record)).await?;
+        Ok(entries.get(&(connector.to_owned(), canonical(partition))).cloned())
+    }
+
     /// Catches up with the topic, and returns the newest record of each of a connector's
     /// partitions.
     pub(crate) async fn all(&self, connector: &str) -> Result<Vec<StoredOffset>, KafkaError> {

@@ -19,6 +19,9 @@ use super::topics;
 pub(crate) struct OffsetTopics {
     cluster: Cluster,
     own: OffsetStore,
+    /// A second reader of the worker's topic, because `own` is locked while it waits for an open
+    /// transaction.
+    pub(super) stable: OffsetStore,
     /// The separate topics by name, opened on first use. A connector has at most one.
     named: Mutex<BTreeMap<String, Arc<OffsetStore>>>,
     /// Lock that is held while an offset move is applied, which stops and resumes the connector in
@@ -28,10 +31,12 @@ pub(crate) struct OffsetTopics {
 
 impl OffsetTopics {
     pub(crate) async fn open(cluster: &Cluster, own: &str) -> Result<Self, KafkaError> {
+        let stable = OffsetStore::open(cluster, own).await?;
         let own = OffsetStore::open(cluster, own).await?;
         Ok(Self {
             cluster: cluster.clone(),
             own,
+            stable,
             named: Mutex::default(),
             moving: Mutex::default(),
         })

@@ -68,6 +68,18 @@ impl Replay {
         }
         Ok(())
     }
+
+    /// Like [`Self::catch_up`], but stops at an open transaction instead of waiting for it.
+    pub(crate) async fn read_stable(
+        &mut self,
+        each: &mut (dyn FnMut(ReadRecord) + Send),
+    ) -> Result<(), KafkaError> {
+        for (partition, next) in (0..).zip(&mut self.next) {
+            let from = next.unwrap_or(0);
+            *next = Some(self.reader.read_from(&self.topic, partition, from, each).await?);
+        }
+        Ok(())
+    }
 }
 
 /// Watches of the watermarks of a topic's partitions.

@@ -14,12 +14,19 @@ pub(crate) struct SinkStart {
     pub(crate) topic_id: String,
     pub(crate) from: i64,
     pub(crate) until: i64,
+    /// Whether the sink needed snapshots, but started with only the retained history.
+    pub(crate) is_incomplete: bool,
 }
 
 impl SinkStart {
     fn read(stored: &SourceOffset) -> Option<Self> {
         let topic_id = stored.text("topic_id")?.to_owned();
-        Some(Self { topic_id, from: stored.number("from")?, until: stored.number("until")? })
+        Some(Self {
+            topic_id,
+            from: stored.number("from")?,
+            until: stored.number("until")?,
+            is_incomplete: stored.number("incomplete") == Some(1),
+        })
     }
 
     fn write(&self) -> SourceOffset {
@@ -28,6 +35,9 @@ impl SinkStart {
         stored.set("topic_id", self.topic_id.as_str());
         stored.set("from", self.from);
         stored.set("until", self.until);
+        if self.is_incomplete {
+            stored.set("incomplete", 1);
+        }
         stored
     }
 }
@@ -37,14 +47,21 @@ fn owner(group: &str) -> String {
 }
 
 impl OffsetTopics {
-    /// Returns the start of a sink's consumer group in a trail.
+    /// Returns the start of a sink's consumer group in a trail. It does not wait for open
+    /// transactions, so a writer must call [`Self::await_sink_start`] before it uses a new start.
     pub(crate) async fn sink_start(
         &self,
         group: &str,
         topic: &str,
     ) -> Result<Option<SinkStart>, KafkaError> {
-        let stored = self.find(None, &owner(group), &SourcePartition::of("topic", topic)).await?;
+        let stored =
+            self.stable.find_stable(&owner(group), &SourcePartition::of("topic", topic)).await?;
         Ok(stored.and_then(|stored| SinkStart::read(&stored.offset?)))
+    }
+
+    /// Waits until no open transaction hides a start that was just written.
+    pub(crate) async fn await_sink_start(&self, group: &str) -> Result<(), KafkaError> {
+        self.all(None, &owner(group)).await.map(drop)
     }
 
     /// Returns the record that stores or removes a start.
@@ -67,7 +84,8 @@ mod tests {
     #[test]
     fn the_stored_form_is_stable() {
         let stored = serde_json::from_str(r#"{"v":1,"topic_id":"a","from":7,"until":19}"#).unwrap();
-        let start = SinkStart { topic_id: "a".to_owned(), from: 7, until: 19 };
+        let start =
+            SinkStart { topic_id: "a".to_owned(), from: 7, until: 19, is_incomplete: false };
         assert_eq!(start.write(), stored);
         assert_eq!(SinkStart::read(&stored), Some(start));
     }

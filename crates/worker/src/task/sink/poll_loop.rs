@@ -331,7 +331,8 @@ impl RunningSink {
         }
         self.reported = Instant::now();
         self.measure();
-        let (activity, facts) = (self.activity(), self.task.facts());
+        let (activity, mut facts) = (self.activity(), self.task.facts());
+        self.starts.add_facts(&mut facts);
         self.status.send_if_modified(|status| {
             let changed = status.activity != activity || status.facts != facts;
             (status.activity, status.facts) = (activity, facts);

@@ -25,6 +25,8 @@ pub(super) struct StartSearch {
     pub(super) is_rewound: bool,
     /// The start of a new sink. `None` if the sink has an offset of its own.
     pub(super) begin: Option<Begin>,
+    /// The time at which the task started, in milliseconds since the Unix epoch.
+    pub(super) started_ms: i64,
     /// The sentence for the task's status.
     pub(super) activity: watch::Sender<String>,
 }
@@ -38,6 +40,8 @@ pub(super) struct PartitionStart {
     /// The end of the sink's first snapshots, if it is past them. A rewind to an earlier offset
     /// needs a new search.
     pub(super) passed: i64,
+    /// Whether the sink lacks records that retention had deleted before it started.
+    pub(super) is_incomplete: bool,
 }
 
 impl StartSearch {
@@ -52,9 +56,9 @@ impl StartSearch {
         let committed = self.shared.cluster.admin.group_offsets(&self.group).await;
         let is_new = !committed.map_err(|error| log_error(&error))?.contains_key(&self.partition);
         let begin = self.begin.filter(|_| is_new || self.is_rewound);
-        if let Some(SinkStart { topic_id, from, until }) = stored {
+        if let Some(SinkStart { topic_id, from, until, is_incomplete }) = stored {
             if begin.is_none() && Some(topic_id) == trail_id && self.position >= from {
-                return self.resume(until).await;
+                return Ok(PartitionStart { is_incomplete, ..self.resume(until).await? });
             }
             // An operator has reset the sink, or moved it to the history before its snapshots.
             self.store(None).await?;
@@ -62,7 +66,7 @@ impl StartSearch {
         let has_lost_records = self.offset(OffsetSpec::Earliest).await? > 0;
         let start = match begin {
             Some(Begin::Now) => {
-                let offset = Some(self.offset(OffsetSpec::Latest).await?);
+                let offset = Some(self.end_at_task_start().await?);
                 return Ok(PartitionStart { offset, ..PartitionStart::default() });
             }
             Some(Begin::Snapshot) => self.snapshots().await?,
@@ -76,7 +80,10 @@ impl StartSearch {
                     topic,
                     "the sink lacks the records that retention has deleted, because no source connector delivers this trail's existing rows"
                 );
-                return Ok(PartitionStart::default());
+                let topic_id = trail_id.unwrap_or_default();
+                self.store(Some(&SinkStart { topic_id, from: 0, until: 0, is_incomplete: true }))
+                    .await?;
+                return Ok(PartitionStart { is_incomplete: true, ..PartitionStart::default() });
             }
             _ => return Ok(PartitionStart::default()),
         };
@@ -84,9 +91,21 @@ impl StartSearch {
         // A new source may have created its schema topic during the wait.
         let topic_id =
             self.trail_id().await.map_err(|error| log_error(&error))?.unwrap_or_default();
-        self.store(Some(&SinkStart { topic_id, from: offset, until: filter.until() })).await?;
+        let until = filter.until();
+        self.store(Some(&SinkStart { topic_id, from: offset, until, is_incomplete: false }))
+            .await?;
         tracing::info!(topic, offset, "the sink starts from the newest snapshot of each table");
-        Ok(PartitionStart { offset: Some(offset), filter, passed: 0 })
+        Ok(PartitionStart { offset: Some(offset), filter, ..PartitionStart::default() })
+    }
+
+    /// Returns the partition's end as of the task's start, so that a topic that appears later keeps
+    /// its first records.
+    async fn end_at_task_start(&self) -> Result<i64, ConnectorError> {
+        let end = self.offset(OffsetSpec::Latest).await?;
+        let TopicPartition { topic, partition } = &self.partition;
+        let since = OffsetSpec::Timestamp(self.started_ms);
+        let first = self.shared.cluster.reader.list_offset(topic, *partition, since).await;
+        Ok(first.map_err(|error| log_error(&error))?.map_or(end, |first| first.offset.min(end)))
     }
 
     async fn offset(&self, spec: OffsetSpec) -> Result<i64, ConnectorError> {
@@ -138,7 +157,8 @@ impl StartSearch {
     async fn store(&self, start: Option<&SinkStart>) -> Result<(), ConnectorError> {
         let record =
             self.shared.offsets.sink_start_record(&self.group, &self.partition.topic, start);
-        self.shared.journal.write(vec![record]).await.map_err(|error| log_error(&error))
+        self.shared.journal.write(vec![record]).await.map_err(|error| log_error(&error))?;
+        self.shared.offsets.await_sink_start(&self.group).await.map_err(|error| log_error(&error))
     }
 
     fn baselines(&self) -> Result<Arc<dyn SinkBaselines>, ConnectorError> {

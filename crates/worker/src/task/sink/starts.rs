@@ -8,7 +8,7 @@ use std::time::Duration;
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::ChangeEvent;
 use highwater_connector::{
-    Begin, ConnectorError, ErrorKind, Hw, LogRecord, SinkContext as _, TopicPartition,
+    Begin, ConnectorError, ErrorKind, Fact, Hw, LogRecord, SinkContext as _, TopicPartition,
 };
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -34,6 +34,7 @@ pub(super) struct Starts {
     wants_history: bool,
     /// The setting `begin`, which replaces the sink's own choice.
     configured: Option<Begin>,
+    started_ms: i64,
     pending: BTreeMap<TopicPartition, Pending>,
     known: BTreeMap<TopicPartition, PartitionStart>,
     /// The newest hidden record of the current batch that ends a transaction.
@@ -42,7 +43,8 @@ pub(super) struct Starts {
 
 impl Starts {
     pub(super) fn new(configured: Option<Begin>, wants_history: bool) -> Self {
-        Self { configured, wants_history, ..Self::default() }
+        let started_ms = jiff::Timestamp::now().as_millisecond();
+        Self { configured, wants_history, started_ms, ..Self::default() }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -52,6 +54,25 @@ impl Starts {
     /// Returns the sentence for the status while a start is not known.
     pub(super) fn activity(&self) -> Option<String> {
         self.pending.values().next().map(|pending| pending.activity.borrow().clone())
+    }
+
+    /// Adds a warning if the sink started on an incomplete history, unless `begin` asks for that.
+    pub(super) fn add_facts(&self, facts: &mut Vec<Fact>) {
+        let incomplete = self.known.iter().filter(|(_, start)| start.is_incomplete);
+        let topics: Vec<&str> = incomplete.map(|(partition, _)| &*partition.topic).collect();
+        if topics.is_empty() || matches!(self.configured, Some(Begin::Earliest)) {
+            return;
+        }
+        let topics = topics.join(", ");
+        let warning = format!(
+            "SINK_HISTORY_INCOMPLETE: the target lacks the changes that retention had deleted from \
+             {topics} before the sink started; for the remedy, run: highwater doctor"
+        );
+        match facts.iter_mut().find(|(name, _)| *name == "warnings") {
+            Some((_, lines)) => lines.extend(["\n", &warning]),
+            None => facts.push(("warnings", warning)),
+        }
+        facts.push(("history_incomplete", topics));
     }
 
     pub(super) fn close(&mut self, partitions: &[TopicPartition]) {
@@ -102,6 +123,7 @@ impl RunningSink {
             position,
             begin,
             is_rewound,
+            started_ms: self.starts.started_ms,
             activity: sender,
         };
         search.spawn(work.run().in_current_span());

@@ -1,0 +1,22 @@
+//! The doctor's finding for a sink that started after retention had deleted part of its trail.
+
+use highwater_cdc::source::patch_command;
+use highwater_connector::{Finding, Severity};
+
+use crate::herder::Herder;
+
+pub(super) fn examine(herder: &Herder, name: &str) -> Option<Finding> {
+    let (_, tasks) = herder.runners.statuses(name).0?;
+    let mut facts = tasks.values().flat_map(|task| &task.facts);
+    let (_, topics) = facts.find(|(name, _)| *name == "history_incomplete")?;
+    Some(Finding::new(
+        Severity::Warning,
+        "SINK_HISTORY_INCOMPLETE",
+        format!("retention had deleted records of {topics} before the sink started"),
+        "the target lacks those changes, because no source connector was set to read the existing rows",
+        format!(
+            "if the target needs every row, request a snapshot of the source's tables; then end this warning: {}",
+            patch_command("begin=earliest")
+        ),
+    ))
+}
