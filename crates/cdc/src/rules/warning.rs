@@ -13,7 +13,7 @@ use super::lineage::{Aliases, DescribedTable};
 use super::masks::{Masks, SO_FAR};
 use super::value_type::ValueType;
 use crate::decode::{ChangeEvent, Operation};
-use crate::encode::{DecimalMode, ValueModes};
+use crate::encode::{DecimalMode, TimeMode, ValueModes};
 
 /// The name of the source report that lists [`OldValues`].
 pub const OLD_VALUES_REPORT: &str = "old-values";
@@ -100,8 +100,12 @@ fn column_warnings(
             );
             warnings.push(Warning::new(Warning::REVEALS_VALUE, what));
         }
-        let is_number = column.json_type == "number";
-        let kind = if is_number { ValueType::Number } else { ValueType::of(&column.source_type) };
+        let kind = match ValueType::of(&column.source_type) {
+            // A description keeps its JSON type when the time mode changes.
+            time @ (ValueType::Timestamp | ValueType::Time) => time,
+            _ if column.json_type == "number" => ValueType::Number,
+            other => other,
+        };
         // The warning omits the operand, because viewers may not read a rule's values.
         if filter.conditions.get(name).is_some_and(|tests| !tests.can_compare(kind)) {
             let what = format!(
@@ -138,7 +142,7 @@ fn encoding_remedy(column: &Column, modes: &ValueModes) -> Option<&'static str> 
         (ValueType::Decimal, "string") if modes.decimal == DecimalMode::Precise => {
             Some("test another column, or set decimal.handling.mode=string on the source")
         }
-        (ValueType::Timestamp | ValueType::Time, "number") => {
+        (ValueType::Timestamp | ValueType::Time, "number") if modes.time != TimeMode::Iso => {
             Some("test another column, or set time.precision.mode=isostring on the source")
         }
         (ValueType::Number, "string") => Some("test another column"),
