@@ -52,7 +52,7 @@ class Selection(PostgresTest):
         output = self.highwater("stream", "create", self.name, "--topic", self.topic, "--include", rule)
         settings = re.findall(r"set (\S+) on the source", output)
         self.assertEqual(len(settings), 2, output)
-        self.highwater("connector", "patch", self.name, *settings)
+        self.highwater("connector", "patch", self.name, *settings, "--wait")
         self.sql("""INSERT INTO t (id, total, day)
             VALUES (11, 1, '2025-01-01'), (12, 9, '2023-01-01'), (13, 9, '2025-01-01')""")
         self.assertEqual(self.tail(1)[0]["after"]["id"], 13)
