@@ -18,6 +18,9 @@ const QUIET: Duration = Duration::from_millis(300);
 /// The minimum time between two checks of the target.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The pause after a check, as a multiple of its duration. A check reads every table's description.
+const CHECK_PAUSE_FACTOR: u32 = 10;
+
 /// The size up to which an unfinished transaction waits in memory, so that earlier ones can commit.
 const HELD_BYTES: usize = 4 << 20;
 
@@ -52,6 +55,8 @@ pub(super) struct Writer {
     early_commit: Instant,
     started: Instant,
     checked: Instant,
+    /// The duration of the latest check.
+    check_cost: Duration,
 }
 
 impl Writer {
@@ -69,6 +74,7 @@ impl Writer {
             early_commit: now,
             started: now,
             checked: now,
+            check_cost: Duration::ZERO,
         }
     }
 
@@ -229,15 +235,18 @@ impl Writer {
     }
 
     fn check(&mut self, is_quiet: bool) -> Result<()> {
-        if self.checked.elapsed() < self.applier.lake.settings.interval.max(CHECK_INTERVAL) {
+        let pause = CHECK_INTERVAL.max(self.check_cost * CHECK_PAUSE_FACTOR);
+        if self.checked.elapsed() < self.applier.lake.settings.interval.max(pause) {
             return Ok(());
         }
+        let began = Instant::now();
         self.report(Phase::Maintaining);
         self.applier.lake.check()?;
         if self.applier.drop_excluded(&self.applied.marks, is_quiet && self.held.is_empty())? {
             self.round_began.get_or_insert_with(Instant::now);
         }
         self.checked = Instant::now();
+        self.check_cost = began.elapsed();
         if self.round_began.is_none() { self.maintain() } else { Ok(()) }
     }
 }
