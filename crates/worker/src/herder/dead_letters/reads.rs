@@ -120,6 +120,8 @@ impl Read {
         if !herder.leads() {
             return Err("this server no longer leads its group".to_owned());
         }
+        // A sink that was deleted must cause no further reads of the source.
+        herder.dead_letter_topic(&self.scope.sink).map_err(|refusal| refusal.message())?;
         let Some(accepted) = &self.accepted else {
             // The source's error can quote the keys, which must not reach the log.
             self.request(herder).await.map_err(|_| "the source did not accept the request")?;
