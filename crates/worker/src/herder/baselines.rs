@@ -88,7 +88,8 @@ impl Trail {
         let index = &self.scan.index;
         let is_unlisted = |table: &str| wants(table) && !wanted.contains_key(table);
         let Some(last) = index.last_record(is_unlisted) else { return };
-        self.unlisted.retain(|_, noticed| noticed.elapsed() < FAILURE_PAUSE);
+        self.unlisted
+            .retain(|offset, noticed| *offset == last || noticed.elapsed() < FAILURE_PAUSE);
         let noticed = *self.unlisted.entry(last).or_insert_with(Instant::now);
         for (table, state) in wanted {
             if index.snapshot(table).is_none_or(|offsets| offsets.start > last) {
