@@ -32,7 +32,7 @@ struct Run {
     partition: TopicPartition,
     /// The position after the queued records.
     position: PartitionState,
-    /// The last record of a transaction that the worker withheld, until the writer is told.
+    /// The last record of a transaction that the worker withheld, until it is sent to the writer.
     passed_end: Option<Hw>,
     queue: mpsc::Sender<Message>,
     progress: watch::Receiver<Progress>,
