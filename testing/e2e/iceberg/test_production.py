@@ -162,9 +162,11 @@ class AnyTarget:
 
 class Bucket(AnyTarget, BucketTest):
     def test_a_large_file_is_uploaded_in_parts_and_read_in_ranges(self):
-        self.sql("""ALTER TABLE items ALTER note SET STORAGE EXTERNAL;
-            UPDATE items SET note = (SELECT string_agg(md5(id || '-' || k), '') FROM generate_series(1, 450) k)""")
+        self.sql("ALTER TABLE items ALTER note SET STORAGE EXTERNAL")
         self.replicate()
+        # A round can end inside a snapshot, but not inside a transaction.
+        self.sql("UPDATE items SET note = (SELECT string_agg(md5(id || '-' || k), '') FROM generate_series(1, 450) k)")
+        self.assert_mirrored()
         self.cli(["connector", "restart", self.sink])
         self.change()
         self.assert_mirrored()
