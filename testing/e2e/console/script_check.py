@@ -1,4 +1,4 @@
-"""Lints and type-checks the console's script with the tools and settings of the TypeScript client."""
+"""Lints and type-checks the console's scripts with the tools and settings of the TypeScript client."""
 
 # suite: part=console-script static needs= packages=
 
@@ -24,7 +24,8 @@ def main() -> int:
     """Runs both tools on a copy, because Biome reads only files below its configuration."""
     with tempfile.TemporaryDirectory(prefix="hw-console-script.") as folder:
         Path(folder, "src").mkdir()
-        shutil.copy(ASSETS / "console.js", Path(folder, "src"))
+        for script in ASSETS.glob("*.js"):
+            shutil.copy(script, Path(folder, "src"))
         shutil.copy(SOURCE / "biome.json", folder)
         Path(folder, "tsconfig.json").write_text(json.dumps(TSCONFIG))
         commands = [["biome", "ci", "--error-on-warnings", "--colors=off", "."], ["tsc"]]

@@ -85,7 +85,7 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
         ["highwater", "v1", "topics", name, ..] if looks => {
             (Operation::Read, Target::Topic((*name).to_owned()))
         }
-        ["highwater", "v1", "connectors", name, "overview" | "tables"] if looks => {
+        ["highwater", "v1", "connectors", name, "overview" | "tables" | "target"] if looks => {
             (Operation::Describe, Target::Connector((*name).to_owned()))
         }
         ["services", "v2", "stream"] if *method == Method::POST => {
@@ -110,10 +110,10 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             let operation = if looks { Operation::Describe } else { Operation::AlterConfigs };
             (operation, Target::Connector((*name).to_owned()))
         }
-        // Dead letters and a webhook's responses can quote any row.
-        ["highwater", "v1", "connectors", _, "dead-letters" | "tasks", ..] => {
-            (Operation::ClusterAction, Target::Server)
-        }
+        // Dead letters, a webhook's responses and a comparison can quote any row. A new pipeline
+        // connects to any database that the request names.
+        ["highwater", "v1", "connectors", _, "dead-letters" | "tasks" | "verify", ..]
+        | ["highwater", "v1", "pipelines", ..] => (Operation::ClusterAction, Target::Server),
         // A barrier changes no data, but makes the connector query its database.
         ["highwater", "v1", "connectors", name, "barrier"] if *method == Method::POST => {
             (Operation::Alter, Target::Connector((*name).to_owned()))

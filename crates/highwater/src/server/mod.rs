@@ -14,7 +14,9 @@ mod http;
 mod overview;
 pub(crate) mod plugins;
 mod readiness;
+mod row_history;
 mod shutdown;
+mod sink_target;
 pub(crate) mod telemetry;
 mod topics;
 
@@ -188,7 +190,9 @@ impl Server {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
         }
         let reports = overview::router(worker.clone(), streams.clone(), log, &bootstrap)
-            .merge(topics::router(&bootstrap, worker.clone()));
+            .merge(topics::router(&bootstrap, worker.clone()))
+            .merge(row_history::router(&bootstrap, worker.clone()))
+            .merge(sink_target::router(&bootstrap, worker.clone()));
         let checked = match &embedded {
             Some(embedded) => CheckedLog::Embedded {
                 log: embedded.log.clone(),

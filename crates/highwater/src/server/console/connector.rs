@@ -10,19 +10,30 @@ use crate::output::{items, plain, segment};
 
 /// Returns the URL path of a Kafka Connect REST endpoint for the connector that this page shows.
 /// `rest` is appended to the path.
-fn connect(visit: &Visit, rest: &str) -> String {
+pub(super) fn connect(visit: &Visit, rest: &str) -> String {
     format!("/connectors/{}/{rest}", segment(visit.param("name")))
 }
 
 /// Returns the URL path of a Highwater-specific REST endpoint for the connector that this page
 /// shows. `rest` is appended to the path.
-fn own(visit: &Visit, rest: &str) -> String {
+pub(super) fn own(visit: &Visit, rest: &str) -> String {
     format!("/highwater/v1{}", connect(visit, rest))
 }
 
 pub(super) async fn show(visit: Visit) -> Page {
     let tab = Some(visit.param("part")).filter(|tab| !tab.is_empty()).unwrap_or("status");
     render(&visit, tab, StatusCode::OK, Value::Null).await
+}
+
+/// Returns the data of `connector/layout.html`, which every tab extends.
+pub(super) async fn heading(visit: &Visit, tab: &str) -> Result<Value, Failure> {
+    let may = |operation| visit.pass.allows(operation, Resource::Connector(visit.param("name")));
+    Ok(json!({
+        "connector": visit.get(&own(visit, "overview")).await?,
+        "tab": tab,
+        "query": visit.fields,
+        "may": { "operate": may(Operation::Alter), "administer": may(Operation::AlterConfigs) },
+    }))
 }
 
 /// Renders one tab of a connector's page. After a form submission, `outcome` contains the resulting
@@ -44,21 +55,15 @@ async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) ->
         "history" => vec![("history", own(visit, "history"))],
         _ => return Err(visit.not_found()),
     };
-    let may = |operation| visit.pass.allows(operation, Resource::Connector(visit.param("name")));
-    let mut data = json!({
-        "connector": visit.get(&own(visit, "overview")).await?,
-        "tab": tab,
-        "query": visit.fields,
-        "outcome": outcome,
-        "may": { "operate": may(Operation::Alter), "administer": may(Operation::AlterConfigs) },
-    });
+    let mut data = heading(visit, tab).await?;
+    data["outcome"] = outcome;
     for (name, path) in parts {
         data[name] = visit.get_part(&path).await;
     }
     data["tables"] = tables(&data["described"], &data["snapshots"]);
     let partitions = items(&data["stored"]["offsets"]).iter().map(|it| it["partition"].to_string());
     data["partitions"] = partitions.collect();
-    Ok(visit.page_with(status, &format!("connector_{tab}.html"), &data))
+    Ok(visit.page_with(status, &format!("connector/{tab}.html"), &data))
 }
 
 /// Merges a connector's table list with each table's snapshot progress. Tables with an unfinished

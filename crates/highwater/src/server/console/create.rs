@@ -28,7 +28,7 @@ fn plugin_path(visit: &Visit) -> String {
 pub(super) async fn form(visit: Visit) -> Page {
     if visit.field("class").is_empty() {
         let plugins = visit.get("/connector-plugins").await?;
-        return Ok(visit.page("new_connector_type.html", &json!({ "plugins": plugins })));
+        return Ok(visit.page("start/connector_type.html", &json!({ "plugins": plugins })));
     }
     render(&visit, StatusCode::OK, Value::Null).await
 }
@@ -57,7 +57,7 @@ async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
         "result": result,
         "may_create": visit.pass.allows(Operation::Create, Resource::Connector("*")),
     });
-    Ok(visit.page_with(status, "new_connector.html", &data))
+    Ok(visit.page_with(status, "start/connector.html", &data))
 }
 
 /// Builds a connector configuration from the form's fields. Fails with the line number if a line of

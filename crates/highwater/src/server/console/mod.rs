@@ -6,11 +6,18 @@
 
 mod connector;
 mod create;
+mod dead_letters;
+mod edit;
 mod filters;
 mod login;
 mod overview;
 mod pages;
 mod render;
+mod repair;
+mod replication;
+mod row_history;
+mod start;
+mod streams;
 mod visit;
 
 use std::sync::Arc;
@@ -53,6 +60,9 @@ pub(crate) struct Console {
     pub(crate) overview: overview::SharedOverview,
 }
 
+/// The routes of a group of pages.
+type Routes = Router<Arc<Console>>;
+
 impl Console {
     pub(crate) fn router(self) -> Router {
         Router::new()
@@ -66,12 +76,16 @@ impl Console {
             .route("/console/connectors/{name}/{part}", get(connector::show).post(connector::act))
             .route("/console/topics", get(pages::topics))
             .route("/console/topics/{name}", get(pages::topic))
-            .route("/console/streams", get(pages::streams))
-            .route("/console/streams/{name}", get(pages::stream))
-            .route("/console/dead-letters", get(pages::dead_letters))
             .route("/console/doctor", get(pages::doctor))
             .route("/console/codes", get(pages::codes))
             .route("/console/codes/{name}", get(pages::code))
+            .merge(start::routes())
+            .merge(edit::routes())
+            .merge(repair::routes())
+            .merge(replication::routes())
+            .merge(streams::routes())
+            .merge(dead_letters::routes())
+            .merge(row_history::routes())
             .route("/console/{*rest}", any(async |visit: visit::Visit| visit.not_found()))
             .layer(map_response(with_headers))
             .with_state(Arc::new(self))

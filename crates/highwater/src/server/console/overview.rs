@@ -53,7 +53,7 @@ pub(super) async fn show(visit: Visit) -> Page {
             let shared = shared.filter(|_| !items(&data["connectors"]).is_empty());
             data["query"] = visit.fields.clone().into();
             data["origin"] = visit.origin().into();
-            let content: Arc<str> = match render::html("overview_content.html", &json!({}), &data) {
+            let content: Arc<str> = match render::html("overview/content.html", &json!({}), &data) {
                 Some(html) => html.into(),
                 None => return Ok(render::failed()),
             };
@@ -64,5 +64,5 @@ pub(super) async fn show(visit: Visit) -> Page {
         }
     };
     let may_create = visit.pass.allows(Operation::Create, Resource::Connector("*"));
-    Ok(visit.page("overview.html", &json!({ "content": &*content, "may_create": may_create })))
+    Ok(visit.page("overview/page.html", &json!({ "content": &*content, "may_create": may_create })))
 }

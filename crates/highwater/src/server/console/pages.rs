@@ -4,13 +4,9 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde_json::{Value, json};
 
-use super::overview;
 use super::visit::{Page, Visit};
 use crate::error_pages;
-use crate::output::{items, plain, segment};
-
-/// Number of the newest dead letters shown for each connector.
-const DEAD_LETTERS: usize = 10;
+use crate::output::segment;
 
 pub(super) async fn topics(visit: Visit) -> Page {
     let mut data = visit.get("/highwater/v1/topics").await?;
@@ -18,7 +14,7 @@ pub(super) async fn topics(visit: Visit) -> Page {
     Ok(visit.page("topics.html", &data))
 }
 
-fn records_path(topic: &str, query: &str) -> String {
+pub(super) fn records_path(topic: &str, query: &str) -> String {
     format!("/highwater/v1/topics/{}/records?{query}", segment(topic))
 }
 
@@ -29,36 +25,6 @@ pub(super) async fn topic(visit: Visit) -> Page {
     let mut data = visit.get(&records_path(visit.param("name"), &query)).await?;
     data["query"] = visit.fields.clone().into();
     Ok(visit.page("topic.html", &data))
-}
-
-pub(super) async fn streams(visit: Visit) -> Page {
-    let path = if overview::sees_server(&visit) {
-        "/highwater/v1/streams"
-    } else {
-        overview::route(&visit)
-    };
-    Ok(visit.page("streams.html", &visit.get(path).await?))
-}
-
-pub(super) async fn stream(visit: Visit) -> Page {
-    let path = format!("/highwater/v1/streams/{}", segment(visit.param("name")));
-    Ok(visit.page("stream.html", &json!({ "stream": visit.get(&path).await? })))
-}
-
-pub(super) async fn dead_letters(visit: Visit) -> Page {
-    let overview = visit.get(overview::route(&visit)).await?;
-    let mut queues = Vec::new();
-    for connector in items(&overview["connectors"]) {
-        if let Some(topic) = connector["dead_letter_topic"].as_str() {
-            let letters =
-                visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
-            queues.push(
-                json!({ "connector": connector["name"], "topic": topic, "letters": letters, "pending": connector["dead_letters"] }),
-            );
-        }
-    }
-    queues.sort_by_key(|it| (items(&it["letters"]["records"]).is_empty(), plain(&it["connector"])));
-    Ok(visit.page("dead_letters.html", &json!({ "queues": queues })))
 }
 
 /// Renders the doctor page. The checks log in to every source and can be slow, so the page first

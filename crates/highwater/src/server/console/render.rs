@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn every_template_compiles() {
-        for file in TEMPLATES.files() {
+        for file in TEMPLATES.files().chain(TEMPLATES.dirs().flat_map(Dir::files)) {
             ENVIRONMENT.get_template(file.path().to_str().unwrap()).unwrap();
         }
     }

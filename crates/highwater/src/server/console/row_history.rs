@@ -1,0 +1,7 @@
+//! The history of one row.
+
+use super::Routes;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+}
