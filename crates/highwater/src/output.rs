@@ -1,5 +1,6 @@
 //! Output of command results: aligned text for people, and JSON for scripts.
 
+use std::cell::RefCell;
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,47 @@ pub(crate) enum Output {
     Json,
 }
 
+/// The text that a command would have printed.
+#[derive(Debug, Default)]
+pub(crate) struct Printed {
+    /// The lines for standard output.
+    pub(crate) lines: Vec<String>,
+    /// The notes and warnings for standard error.
+    pub(crate) notes: Vec<String>,
+}
+
+/// The most lines, and the most notes, that [`collect`] keeps.
+const MAX_COLLECTED: usize = 200;
+
+thread_local! {
+    static COLLECTED: RefCell<Option<Printed>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, and returns what it prints on this thread instead of printing it.
+pub(crate) fn collect<T>(work: impl FnOnce() -> T) -> (T, Printed) {
+    COLLECTED.set(Some(Printed::default()));
+    let result = work();
+    (result, COLLECTED.take().unwrap_or_default())
+}
+
+/// Adds `text` to one list of the collected output. Returns false if this thread collects none.
+fn is_collected(text: &str, list: fn(&mut Printed) -> &mut Vec<String>) -> bool {
+    COLLECTED.with_borrow_mut(|printed| {
+        let Some(list) = printed.as_mut().map(list) else { return false };
+        match list.len() {
+            ..MAX_COLLECTED => list.push(text.to_owned()),
+            MAX_COLLECTED => list.push("Further messages are omitted.".to_owned()),
+            _ => {}
+        }
+        true
+    })
+}
+
 /// Prints one line on standard output. Fails if the pipe is closed.
 pub(crate) fn line(text: &str) -> std::io::Result<()> {
+    if is_collected(text, |printed| &mut printed.lines) {
+        return Ok(());
+    }
     writeln!(std::io::stdout().lock(), "{text}")
 }
 
@@ -58,6 +98,9 @@ pub(crate) fn cut(text: String, width: usize) -> String {
 
 /// Prints a message for the user on standard error.
 pub(crate) fn note(text: &str) {
+    if is_collected(text, |printed| &mut printed.notes) {
+        return;
+    }
     // A note is not essential, so write errors are ignored.
     let _ = writeln!(std::io::stderr(), "{text}");
 }
@@ -79,7 +122,8 @@ impl Progress {
     /// Updates the progress line.
     pub(crate) fn say(&mut self, text: &str) {
         let waited = self.since.elapsed();
-        if waited >= Self::AFTER && std::io::stderr().is_terminal() {
+        let is_printed = COLLECTED.with_borrow(Option::is_none);
+        if waited >= Self::AFTER && is_printed && std::io::stderr().is_terminal() {
             // Return to the start of the line and clear it (ECMA-48, CR and EL).
             let _ = write!(std::io::stderr(), "\r\x1b[K{text} ({} s)", waited.as_secs());
             self.shown = true;
@@ -208,6 +252,16 @@ mod tests {
     fn long_line_is_truncated_to_the_width() {
         assert_eq!(cut("éabc".to_owned(), 4), "éabc");
         assert_eq!(cut("éabcd".to_owned(), 4), "éab…");
+    }
+
+    #[test]
+    fn collected_output_is_bounded_and_keeps_notes_apart() {
+        let ((), printed) = collect(|| {
+            line("result").unwrap();
+            (0..2 * MAX_COLLECTED).for_each(|_| note("warning"));
+        });
+        assert_eq!(printed.lines, ["result"]);
+        assert_eq!(printed.notes.len(), MAX_COLLECTED + 1);
     }
 
     #[test]

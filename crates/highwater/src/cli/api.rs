@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::args::Cli;
+use super::routes::hosted::{self, Caller};
 use crate::error::{CliError, Exit};
 use crate::output;
 pub(crate) use crate::output::segment;
@@ -63,6 +64,8 @@ pub(crate) struct Api {
     /// Whether the latest request timed out.
     is_silent: AtomicBool,
     probe_timeout: Duration,
+    /// Set inside the server, where requests go straight to the routes with this caller's session.
+    caller: Option<Caller>,
 }
 
 impl Api {
@@ -71,8 +74,12 @@ impl Api {
         Self::at(cli, &cli.url)
     }
 
-    /// Returns the client of the server at `url`, with the command line's login.
+    /// Returns the client of the server at `url`, with the command line's login. Inside the server,
+    /// returns the client of that server.
     pub(crate) fn at(cli: &Cli, url: &str) -> Result<Self, CliError> {
+        if let Some(caller) = hosted::caller() {
+            return Ok(Self::in_process(caller));
+        }
         let (authorization, tls) = (cli.login.authorization()?, cli.login.tls()?);
         let (authority, secure) = parts(url)?;
         if authorization.is_some() && !secure && !origin_check::is_ours(host(&authority), &[]) {
@@ -80,16 +87,29 @@ impl Api {
         }
         let url = url.trim_end_matches('/').to_owned();
         let headers = authorization.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
-        Ok(Self {
+        let tls = secure.then_some(tls);
+        Ok(Self { headers, tls, is_used: AtomicBool::new(false), ..Self::new(url, authority) })
+    }
+
+    /// Returns a client without credentials or TLS, which does not wait for the server to start.
+    fn new(url: String, authority: Authority) -> Self {
+        Self {
             url,
-            headers,
+            headers: HeaderMap::new(),
             authority,
-            tls: secure.then_some(tls),
+            tls: None,
+            is_used: AtomicBool::new(true),
+            has_changed: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
             probe_timeout: PROBE_TIMEOUT,
-            is_used: AtomicBool::new(false),
-            has_changed: AtomicBool::new(false),
-        })
+            caller: None,
+        }
+    }
+
+    /// Returns a client of this process's server, with the permissions of `caller`.
+    pub(super) fn in_process(caller: Caller) -> Self {
+        let url = caller.host.url.clone();
+        Self { caller: Some(caller), ..Self::new(url, Authority::from_static("localhost")) }
     }
 
     /// Returns a client for a third-party server, such as Kafka Connect. It uses only the
@@ -106,16 +126,7 @@ impl Api {
         });
         let headers = basic.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
         let tls = secure.then(ClientTls::default);
-        Ok(Self {
-            url,
-            headers,
-            authority,
-            tls,
-            is_silent: AtomicBool::new(false),
-            probe_timeout: PROBE_TIMEOUT,
-            is_used: AtomicBool::new(true),
-            has_changed: AtomicBool::new(false),
-        })
+        Ok(Self { headers, tls, ..Self::new(url, authority) })
     }
 
     /// Sends a command's first request, and retries it while the server is still starting. A retry
@@ -167,7 +178,8 @@ impl Api {
             && !path.ends_with("/offsets/plan")
             && !path.ends_with("/barrier");
         let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
-        let uri = format!("{}{path}", self.url).parse();
+        let base = if self.caller.is_some() { "" } else { &self.url };
+        let uri = format!("{base}{path}").parse();
         *request.uri_mut() =
             uri.map_err(|_| self.unreachable(format!("{path} is not a valid path")))?;
         *request.method_mut() = method;
@@ -181,7 +193,10 @@ impl Api {
             response_timeout: RESPONSE_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
-        let response = self.exchange(client, request, is_change).await?;
+        let response = match &self.caller {
+            Some(caller) => caller.exchange(request).await?,
+            None => self.exchange(client, request, is_change).await?,
+        };
         let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
         if status.is_success() {

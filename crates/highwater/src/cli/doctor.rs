@@ -151,19 +151,6 @@ fn text(report: &Value) -> String {
 pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliError> {
     let errors: Vec<&Value> = findings.iter().filter(|it| it["severity"] == "error").collect();
     let Some(first) = errors.first() else { return Ok(()) };
-    // No connector exists that could be restarted.
-    let remedy = |finding: &Value| {
-        let remedy = output::plain(&finding["do"]);
-        let steps = remedy.split("; ").filter(|step| !step.contains("highwater connector"));
-        // The SQL is printed once, at the end.
-        let is_sql = |step: &&str| {
-            finding["sql"]
-                .as_str()
-                .is_some_and(|sql| sql.contains(step.trim_start_matches("as an administrator: ")))
-        };
-        let steps: Vec<&str> = steps.filter(|step| !step.contains("the task")).collect();
-        if steps.iter().all(is_sql) { String::new() } else { steps.join("; ") }
-    };
     let mut what = match errors.len() {
         1 => "the source is not ready".to_owned(),
         count => format!("the source is not ready, for {count} reasons"),
@@ -172,7 +159,9 @@ pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliErr
         let [code, problem] = ["code", "what"].map(|key| output::plain(&finding[key]));
         what += &format!("\n  {number}. {code}: {problem}");
         what.extend(
-            Some(remedy(finding)).filter(|it| !it.is_empty()).map(|it| format!("\n     fix: {it}")),
+            Some(remedy_before_start(finding))
+                .filter(|it| !it.is_empty())
+                .map(|it| format!("\n     fix: {it}")),
         );
     }
     let sql = errors.iter().filter_map(|finding| finding["sql"].as_str()).flat_map(str::lines);
@@ -184,6 +173,27 @@ pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliErr
         ),
     };
     Err(CliError::unchanged(Exit::Failed, &output::plain(&first["code"]), what).remedy(remedy))
+}
+
+/// Returns a finding's remedy without its SQL, and without the steps that need a connector.
+fn remedy_before_start(finding: &Value) -> String {
+    let remedy = output::plain(&finding["do"]);
+    let steps = remedy.split("; ").filter(|step| !step.contains("highwater connector"));
+    // The SQL is shown separately.
+    let is_sql = |step: &&str| {
+        finding["sql"]
+            .as_str()
+            .is_some_and(|sql| sql.contains(step.trim_start_matches("as an administrator: ")))
+    };
+    let steps: Vec<&str> = steps.filter(|step| !step.contains("the task")).collect();
+    if steps.iter().all(is_sql) { String::new() } else { steps.join("; ") }
+}
+
+/// Returns a finding about a connector that does not exist yet, with the remedy that applies then.
+pub(crate) fn before_start(finding: &Value) -> Value {
+    let mut adapted = finding.clone();
+    adapted["do"] = remedy_before_start(finding).into();
+    adapted
 }
 
 pub(crate) fn paragraph(finding: &Value) -> String {

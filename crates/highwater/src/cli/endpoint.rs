@@ -1,7 +1,6 @@
 //! Direct connections from `highwater replicate` and `highwater verify` to the source and target
 //! databases, without going through the server.
 
-use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use highwater_cdc::filter::{self, NameFilter, WorkTable};
@@ -11,12 +10,13 @@ use highwater_verify::{Cause, Database, Engine, Error, Listed, TableName};
 use serde_json::Value;
 
 use super::args::replicate::DatabaseUrls;
+use super::routes::hosted;
 use super::users;
 use crate::error::{CliError, Exit};
 use crate::output::{self, segment};
 use crate::record_text::printable;
 
-const TARGET_PASSWORD: &str = "HIGHWATER_TARGET_PASSWORD";
+pub(super) const TARGET_PASSWORD: &str = "HIGHWATER_TARGET_PASSWORD";
 
 /// Pairs of a database URL query parameter and its connector setting, without the `database.`
 /// prefix. Used to print a database's URL.
@@ -53,7 +53,11 @@ impl Endpoint {
 
     /// Parses a URL of the command line, and prints its warnings.
     pub(super) fn parse(role: &'static str, url: &str) -> Result<Self, CliError> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|it| !it.is_empty());
+        // A request's password for the source is never tried on its target.
+        let has_own_password = role == "target" && hosted::is_active();
+        let variable = |name: &str| {
+            super::capture::variable(name).filter(|_| !has_own_password || name == TARGET_PASSWORD)
+        };
         if super::lake::is_iceberg(url) {
             let what = format!(
                 "Iceberg tables cannot be the {role} of this command, because they are a read-only copy"
@@ -63,12 +67,8 @@ impl Endpoint {
                  changes, run highwater replicate with --until-caught-up",
             ));
         }
-        let invalid = |cause: String| {
-            CliError::usage(format!("the {role} URL cannot be used: {cause}")).remedy(
-                "write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE",
-            )
-        };
-        Self::new(role, url, &variable).map_err(invalid).inspect(Self::print_warnings)
+        let endpoint = Self::new(role, url, &variable).map_err(|cause| invalid_url(role, &cause));
+        endpoint.inspect(Self::print_warnings)
     }
 
     pub(super) fn new(
@@ -236,7 +236,7 @@ impl Endpoint {
         let mut opened = Database::connect(&self.address, self.role, timeout).await;
         let is_refused = opened.as_ref().is_err_and(|error| error.cause == Cause::Login);
         // A password in PGPASSWORD may be meant for the other database.
-        if is_refused && std::io::stdin().is_terminal() {
+        if is_refused && hosted::can_prompt() {
             let prompt = format!("Password for user {} of the {}:", self.part("user"), self.role);
             let password = users::typed(&prompt)?;
             match &mut self.address {
@@ -274,6 +274,11 @@ impl Endpoint {
         }
         Ok(database)
     }
+}
+
+pub(super) fn invalid_url(role: &str, cause: &str) -> CliError {
+    CliError::usage(format!("the {role} URL cannot be used: {cause}"))
+        .remedy("write it as postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE")
 }
 
 /// Returns `Oracle` or `SQL Server` if the URL has that database's scheme, and otherwise `None`.

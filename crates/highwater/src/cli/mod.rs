@@ -18,6 +18,7 @@ mod offsets;
 mod oracle;
 mod pipeline;
 mod replicate;
+mod routes;
 mod servicenow;
 mod servicenow_snapshot;
 mod snapshot;
@@ -41,7 +42,7 @@ pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
         Command::Replicate(arguments) => replicate::run(cli, arguments, plugins).await,
         Command::Verify(arguments) => verify::run(cli, arguments).await,
         Command::Cutover(arguments) => cutover::run(cli, arguments, plugins).await,
-        Command::Server(flags) => server::run(flags, plugins).await,
+        Command::Server(flags) => server::run(flags, routes::with(plugins)).await,
         Command::Status { watch } => status::run(cli, *watch).await,
         Command::Connector { command } => {
             Ok(connector::run(cli, command).await?.print(cli.output)?)

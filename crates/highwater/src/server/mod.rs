@@ -5,6 +5,7 @@
 
 mod backup_jobs;
 mod banner;
+mod command_host;
 mod console;
 mod doctor;
 mod embedded_log;
@@ -21,6 +22,7 @@ pub(crate) mod telemetry;
 mod topics;
 
 pub(crate) use backup_jobs::{backed_up, exit_of, failed, restored};
+pub(crate) use command_host::{CommandHost, Extensions};
 pub(crate) use doctor::report;
 pub(crate) use plugins::Plugins;
 
@@ -62,7 +64,7 @@ const HTTP_FILES: u64 = 10;
 /// Limits stream connections to the process's open-file limit divided by this number.
 const STREAM_FILES: u64 = 4;
 
-pub(crate) async fn run(flags: &ServerFlags, plugins: Plugins) -> Result<(), CliError> {
+pub(crate) async fn run(flags: &ServerFlags, extensions: Extensions) -> Result<(), CliError> {
     let settings = settings::load(flags)?;
     if flags.check {
         let users = settings.users()?;
@@ -72,12 +74,12 @@ pub(crate) async fn run(flags: &ServerFlags, plugins: Plugins) -> Result<(), Cli
             None => drop(settings.kafka_security.open(&users)?),
         }
         output::line(&settings.text())?;
-        for warning in blocking(move || folders::check(&settings, plugins)).await? {
+        for warning in blocking(move || folders::check(&settings, extensions.plugins)).await? {
             output::note(&warning);
         }
         return Ok(());
     }
-    serve(&settings, plugins, async |places| {
+    serve(&settings, extensions, async |places| {
         // The server continues even if its output is closed.
         let _ = output::line(&banner::text(places));
         std::future::pending().await
@@ -88,15 +90,15 @@ pub(crate) async fn run(flags: &ServerFlags, plugins: Plugins) -> Result<(), Cli
 /// Runs a server until a signal arrives or `foreground` ends. `foreground` receives the server's URL.
 pub(crate) async fn run_with(
     flags: &ServerFlags,
-    plugins: Plugins,
+    extensions: Extensions,
     foreground: impl AsyncFnOnce(String) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    serve(&settings::load(flags)?, plugins, async |places| foreground(places.url()).await).await
+    serve(&settings::load(flags)?, extensions, async |places| foreground(places.url()).await).await
 }
 
 async fn serve(
     settings: &Settings,
-    plugins: Plugins,
+    extensions: Extensions,
     foreground: impl AsyncFnOnce(&BannerInfo) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let log_levels = logging::start(settings)?;
@@ -104,7 +106,7 @@ async fn serve(
     // Install the handlers before announcing readiness, because a stop signal may follow at once.
     let mut asked = StopSignals::catch()?;
     let server = tokio::select! {
-        server = Server::start(settings, plugins, log_levels, files) => server?,
+        server = Server::start(settings, extensions, log_levels, files) => server?,
         () = asked.next() => {
             output::note("stopped during startup; the next start resumes from the same state");
             return Ok(());
@@ -144,7 +146,7 @@ struct Server {
 impl Server {
     async fn start(
         settings: &Settings,
-        plugins: Plugins,
+        Extensions { plugins, routes }: Extensions,
         log_levels: Arc<LogLevels>,
         files: OpenFiles,
     ) -> Result<Self, CliError> {
@@ -162,7 +164,8 @@ impl Server {
         let (stop_http, stopping) = watch::channel(false);
         let connections =
             files.connections("http.max_connections", settings.http_max_connections, HTTP_FILES);
-        let listening = listener::serve(listener, guard.tls(), router, connections, stopping);
+        let listening =
+            listener::serve(listener, guard.tls(), router.clone(), connections, stopping);
         let http = tokio::spawn(listening);
         tokio::spawn(guard.clone().follow());
 
@@ -215,6 +218,8 @@ impl Server {
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));
         let ours = backups.as_ref().map_or_else(axum::Router::new, BackupJobs::router);
         let ours = ours.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
+        let host = CommandHost::new(settings, http_address, router, plugins, worker.clone());
+        let ours = ours.merge(routes(host));
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
         gate.open(ours.merge(reports).merge(streams.router()).merge(connect));
         Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })

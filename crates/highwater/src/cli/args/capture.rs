@@ -32,6 +32,10 @@ pub(crate) struct CaptureArguments {
     /// [default: all tables, or those of the earlier run]
     #[arg(long, value_delimiter = ',')]
     pub(crate) tables: Vec<String>,
+    /// Columns whose values never leave the source connector, as TABLE.COLUMN or, for every table,
+    /// COLUMN, separated by commas. Key columns cannot be excluded. [default: none, or those of the earlier run]
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    pub(crate) exclude_columns: Vec<String>,
     /// Name of the connector, its trail and the stream. [default: the database's name]
     #[arg(long)]
     pub(crate) name: Option<String>,
@@ -55,6 +59,9 @@ pub(crate) struct CaptureArguments {
     /// Exit after this many records. With 0, exit as soon as the connector runs.
     #[arg(long)]
     pub(crate) count: Option<u64>,
+    /// Whether to stop after the checks, before anything is created. The REST routes set it.
+    #[arg(skip)]
+    pub(crate) checks_only: bool,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
 }

@@ -60,6 +60,10 @@ pub(crate) struct ReplicateArguments {
     /// [default: all tables, or those of the earlier run]
     #[arg(long, value_delimiter = ',')]
     pub(crate) tables: Vec<String>,
+    /// Columns whose values never leave the source connector, as TABLE.COLUMN or, for every table,
+    /// COLUMN, separated by commas. Key columns cannot be excluded. [default: none, or those of the earlier run]
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    pub(crate) exclude_columns: Vec<String>,
     /// Name of the source connector and its trail. The sink is NAME-sink. [default: the source database's name]
     #[arg(long)]
     pub(crate) name: Option<String>,
@@ -86,6 +90,9 @@ pub(crate) struct ReplicateArguments {
     /// committed before this command.
     #[arg(long)]
     pub(crate) until_caught_up: bool,
+    /// Whether to stop after the checks, before anything is created. The REST routes set it.
+    #[arg(skip)]
+    pub(crate) checks_only: bool,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
 }

@@ -3,10 +3,9 @@
 
 pub(super) mod follow;
 pub(super) mod plan;
-mod webhook;
+pub(super) mod webhook;
 
 use std::collections::HashSet;
-use std::io::IsTerminal as _;
 
 use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
@@ -20,12 +19,13 @@ use super::args::{Cli, DEFAULT_URL, Wait};
 use super::connector::outcome::{Watch, failure};
 use super::connector::{self, configs};
 use super::endpoint::Endpoint;
+use super::routes::{self, hosted};
 use super::{doctor, stream, users};
 use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
 use crate::settings::{AllowedEntry, ServerFlags};
-use plan::{PASSWORD, Plan, Request, TABLES, TRAIL};
+use plan::{EXCLUDED_COLUMNS, PASSWORD, Plan, Request, TABLES, TRAIL};
 use webhook::{Address, Webhook};
 
 /// The text by which a PostgreSQL source's error shows that a statement waited too long for a lock.
@@ -67,9 +67,11 @@ pub(crate) async fn run(
     .await
 }
 
-/// Returns an environment variable, unless it is empty.
+/// Returns an environment variable, unless it is empty. Inside the server, only the request
+/// supplies variables.
 pub(super) fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|it| !it.is_empty())
+    let value = if hosted::is_active() { hosted::variable(name) } else { std::env::var(name).ok() };
+    value.filter(|it| !it.is_empty())
 }
 
 /// Runs `work` against the server at `--url`.
@@ -85,7 +87,7 @@ pub(super) async fn with_server(
     plugins: Plugins,
     work: impl AsyncFnOnce(&Api, Value, bool) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let Some(arguments) = foreground else {
+    let Some(arguments) = foreground.filter(|_| !hosted::is_active()) else {
         let api = Api::of(cli)?;
         return work(&api, api.get("/").await?, false).await;
     };
@@ -116,7 +118,7 @@ pub(super) async fn with_server(
             .or(Some("error,highwater_worker=off".to_owned())),
         ..ServerFlags::default()
     };
-    server::run_with(&flags, plugins, async |url| {
+    server::run_with(&flags, routes::with(plugins), async |url| {
         let api = Api::at(cli, &url)?;
         work(&api, api.get("/").await?, true).await
     })
@@ -172,12 +174,23 @@ async fn capture(
         ));
     }
     let webhook = Webhook::plan(api, arguments, name, trail).await?;
+    if arguments.checks_only {
+        return match &webhook {
+            Some(webhook) => webhook.probe().await,
+            None => Ok(()),
+        };
+    }
     start(api, name, (&config, plan.key(PASSWORD)), stored.as_ref()).await?;
     if stream.is_none() {
         api.call(Method::POST, &stream::path(name), Some(&json!({ "source": { "trail": trail } })))
             .await?;
     }
-    let mut text = summary(api, &plan, &config, stored.is_some(), is_foreground).await;
+    let ending = match is_foreground {
+        true => foreground_note(plan.form),
+        false if arguments.count == Some(0) => "The server continues to capture.".to_owned(),
+        false => "Ctrl-C stops the printing. The server continues to capture.".to_owned(),
+    };
+    let mut text = summary(api, &plan, &config, stored.is_some(), &ending).await;
     if let Some(webhook) = &webhook {
         text = format!("{}\n{text}", webhook.start(api).await?);
     }
@@ -236,7 +249,7 @@ pub(super) async fn checked_config(
             plan.form.password_variable()
         );
         let mut findings = match checked {
-            Err(_) if lacks_password && std::io::stdin().is_terminal() => Vec::new(),
+            Err(_) if lacks_password && hosted::can_prompt() => Vec::new(),
             Err(error) if lacks_password => return Err(error.remedy(with_password)),
             checked => checked?.unwrap_or_default(),
         };
@@ -255,6 +268,11 @@ pub(super) async fn checked_config(
             };
             findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
         }
+        let old_list = stored.map(|stored| &stored[EXCLUDED_COLUMNS]);
+        let has_new_list = plan.excludes_columns && old_list != Some(&config[EXCLUDED_COLUMNS]);
+        if has_new_list {
+            reject_unmatched_columns(&mut findings, &output::plain(&config[EXCLUDED_COLUMNS]));
+        }
         for text in
             findings.iter_mut().filter_map(Value::as_object_mut).flat_map(|it| it.values_mut())
         {
@@ -263,10 +281,7 @@ pub(super) async fn checked_config(
             }
         }
         let needs_password = lacks_password || is_login_refused(&findings);
-        if needs_password
-            && !plan.given.contains_key(password_key)
-            && std::io::stdin().is_terminal()
-        {
+        if needs_password && !plan.given.contains_key(password_key) && hosted::can_prompt() {
             let prompt = format!("Password for user {}:", output::plain(&config[user_key]));
             plan.given.insert(password_key.to_owned(), users::typed(&prompt)?.into());
             continue;
@@ -280,7 +295,26 @@ pub(super) async fn checked_config(
             ),
             _ => RETRY.to_owned(),
         };
-        return doctor::prerequisites(&findings, &next).map(|()| config);
+        hosted::report("findings", findings.iter().map(doctor::before_start).collect());
+        doctor::prerequisites(&findings, &next)?;
+        if has_new_list && stored.is_some() {
+            output::note(
+                "warning  values that were captured before this exclusion stay in the trail and in its targets",
+            );
+        }
+        return Ok(config);
+    }
+}
+
+/// Turns the warning about a pattern of `list` that matches no column into an error, because the
+/// column that a mistyped name was meant to hide would be captured.
+fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
+    for finding in findings {
+        let what = output::plain(&finding["what"]);
+        if what.contains("matches no") && list.split(',').any(|pattern| what.contains(pattern)) {
+            finding["severity"] = "error".into();
+            finding["do"] = "correct --exclude-columns, which takes TABLE.COLUMN".into();
+        }
     }
 }
 
@@ -339,7 +373,7 @@ async fn summary(
     Plan { name, database, form, .. }: &Plan,
     config: &Value,
     is_resumed: bool,
-    is_foreground: bool,
+    ending: &str,
 ) -> String {
     let value = |common| output::plain(&config[form.key(common)]);
     let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
@@ -354,10 +388,6 @@ async fn summary(
     if api.get("/console/assets/icon.svg").await.is_ok() {
         facts.push(("Console", format!("{}/console/connectors/{}", api.url, segment(name))));
     }
-    let ending = match is_foreground {
-        true => foreground_note(*form),
-        false => "Ctrl-C stops the printing. The server continues to capture.".to_owned(),
-    };
     format!(
         "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
         if is_resumed { "Resumed capturing" } else { "Capturing" },

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{AllowedPaths, UrlForm, UrlSettings};
+use highwater_connector::{AllowedPaths, UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::{DatabaseUrl, unwrapped_url, url_scheme};
 use highwater_worker::Plugin;
 use serde_json::{Map, Value};
@@ -14,17 +14,19 @@ use crate::cli::endpoint::Endpoint;
 use crate::error::{CliError, Exit};
 use crate::server::Plugins;
 
+pub(crate) const EXCLUDED_COLUMNS: &str = "column.exclude.list";
 pub(crate) const PASSWORD: &str = "database.password";
 pub(crate) const TABLES: &str = "table.include.list";
 pub(crate) const TRAIL: &str = "topic.prefix";
 
 /// A stream's name has at most this many characters.
-const MAX_NAME: usize = 32;
+pub(crate) const MAX_NAME: usize = 32;
 
 /// The arguments that describe a source connector.
 pub(crate) struct Request<'a> {
     pub(crate) url: &'a str,
     pub(crate) tables: &'a [String],
+    pub(crate) exclude_columns: &'a [String],
     pub(crate) name: Option<&'a str>,
     /// Further settings, as KEY=VALUE.
     pub(crate) set: &'a [String],
@@ -33,8 +35,10 @@ pub(crate) struct Request<'a> {
 
 impl<'a> From<&'a CaptureArguments> for Request<'a> {
     fn from(arguments: &'a CaptureArguments) -> Self {
-        let CaptureArguments { database, tables, name, set, print, .. } = arguments;
-        Self { url: database, tables, name: name.as_deref(), set, needs_trail: !print }
+        let CaptureArguments { database, tables, exclude_columns, name, set, print, .. } =
+            arguments;
+        let name = name.as_deref();
+        Self { url: database, tables, exclude_columns, name, set, needs_trail: !print }
     }
 }
 
@@ -47,6 +51,8 @@ pub(crate) struct Plan {
     /// The connector settings that the user gave. They override the settings of an existing
     /// connector.
     pub(crate) given: Map<String, Value>,
+    /// Whether `--exclude-columns` is given.
+    pub(crate) excludes_columns: bool,
     /// Default connector settings, used only when the connector is new.
     defaults: BTreeMap<String, String>,
     /// Whether the arguments select tables or databases. If so, that selection replaces the
@@ -86,8 +92,10 @@ impl Plan {
             keys.insert("topic.routing".to_owned(), "table".to_owned());
         }
         let source = Endpoint::new("source", request.url, environment);
-        let tables =
-            source.map_or_else(|_| request.tables.to_vec(), |source| source.tables(request.tables));
+        let qualified = |tables: &[String]| {
+            source.as_ref().map_or_else(|_| tables.to_vec(), |source| source.tables(tables))
+        };
+        let tables = qualified(request.tables);
         let mut lists = BTreeMap::from_iter(table_lists(form, &database, &tables)?);
         // The tables of the URL's schema are only a default.
         let schema_tables = request.tables.is_empty().then(|| lists.remove(tables_key)).flatten();
@@ -100,6 +108,18 @@ impl Plan {
         let has_selection = !request.tables.is_empty()
             || [tables_key, form.database_key()].iter().any(|key| set.contains_key(*key));
         let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
+        let excludes_columns = !request.exclude_columns.is_empty();
+        if excludes_columns {
+            if set.contains_key(EXCLUDED_COLUMNS) {
+                let what = format!("--exclude-columns cannot be combined with {EXCLUDED_COLUMNS}");
+                return Err(CliError::usage(what).remedy("omit one of them"));
+            }
+            let list = column_list(request.exclude_columns, |table| {
+                let mut lists = form.table_settings(&database, &qualified(&[table.to_owned()]));
+                lists.remove(tables_key).unwrap_or_default()
+            })?;
+            given.insert(EXCLUDED_COLUMNS.to_owned(), list.into());
+        }
         given.extend(set);
         if !writes_trail(&given) && request.needs_trail {
             return Err(CliError::usage(
@@ -118,7 +138,16 @@ impl Plan {
             true => ("schema.include.list".to_owned(), list.replace(r"\..*", "")),
             false => (tables_key.to_owned(), list),
         }));
-        Ok(Self { name, database, form, given, defaults, has_selection, plain_tables })
+        Ok(Self {
+            name,
+            database,
+            form,
+            given,
+            excludes_columns,
+            defaults,
+            has_selection,
+            plain_tables,
+        })
     }
 
     /// Translates a common configuration key, such as [`PASSWORD`], into the name that this type of
@@ -194,6 +223,33 @@ pub(crate) fn table_lists(
     }
     let lists = form.table_settings(database, tables).into_iter();
     Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
+}
+
+/// Converts `--exclude-columns` to a list of regular expressions. `table_pattern` converts a table's
+/// name as `--tables` does.
+fn column_list(
+    columns: &[String],
+    table_pattern: impl Fn(&str) -> String,
+) -> Result<String, CliError> {
+    let pattern = |text: &String| match split_column(text.trim()) {
+        (Some(""), _) | (_, "") => Err(CliError::usage("--exclude-columns has an empty name")
+            .remedy("write --exclude-columns customers.email,password_hash")),
+        (table, column) => {
+            let table = table.map_or_else(|| ".*".to_owned(), &table_pattern);
+            Ok(format!(r"{table}\.{}", wildcard_pattern(column)))
+        }
+    };
+    Ok(columns.iter().map(pattern).collect::<Result<Vec<_>, _>>()?.join(","))
+}
+
+/// Splits `[TABLE.]COLUMN`. A column's name that contains a dot must be in quotes.
+fn split_column(text: &str) -> (Option<&str>, &str) {
+    let unquoted = |[open, close]: [char; 2]| match text.strip_suffix(close)?.rsplit_once(open)? {
+        ("", column) => Some((None, column)),
+        (table, column) => Some((Some(table.strip_suffix('.')?), column)),
+    };
+    let plain = || text.rsplit_once('.').map_or((None, text), |(table, name)| (Some(table), name));
+    [['"', '"'], ['`', '`'], ['[', ']']].into_iter().find_map(unquoted).unwrap_or_else(plain)
 }
 
 /// Returns the URL syntax of the source that accepts the URL's scheme.
@@ -295,6 +351,22 @@ mod tests {
             assert_eq!(config("postgres://u@h/shop?schema=app", None)[TABLES], new);
             let again = plan(&[&["postgres://u@h/shop?schema=app"], flags].concat()).unwrap();
             assert_eq!(json!(again.config(Some(&stored)).unwrap())[TABLES], old);
+        }
+    }
+
+    #[test]
+    fn excluded_columns_name_their_tables_as_tables_does() {
+        for (url, columns, expected) in [
+            ("postgres://u@h/d", "t.a,s.t.b,c", r"public\.t\.a,s\.t\.b,.*\.c"),
+            ("postgres://u@h/d?schema=app", r#"t."a.b""#, r"app\.t\.a\.b"),
+            ("mysql://u@h/d", "t.`a b`,t.x*", r"d\.t\.a b,d\.t\.x.*"),
+            ("sqlserver://u@h/d", "t.[a]", r"dbo\.t\.a"),
+        ] {
+            let plan = plan(&[url, "--exclude-columns", columns]).unwrap();
+            assert_eq!(plan.config(None).unwrap()[EXCLUDED_COLUMNS], expected);
+        }
+        for flags in [&["t."][..], &[".a"], &["t.a", "--set", "column.exclude.list=x"]] {
+            assert!(plan(&[&["postgres://u@h/d", "--exclude-columns"], flags].concat()).is_err());
         }
     }
 

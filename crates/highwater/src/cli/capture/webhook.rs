@@ -3,7 +3,8 @@
 use axum::http::{Method, Uri};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use highwater_http_sink::ALLOWED_URLS;
+use highwater_connector::SinkConnector as _;
+use highwater_http_sink::{ALLOWED_URLS, HttpSink};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
 
@@ -13,13 +14,14 @@ use crate::cli::args::Wait;
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::outcome::failure;
 use crate::cli::connector::{self, configs};
+use crate::cli::routes::hosted;
 use crate::cli::webhook::{test, test_failure};
-use crate::error::{CliError, Exit};
+use crate::error::{CliError, Exit, listed};
 use crate::output::{self, plain, shell_word};
 
 const URL: &str = "http.url";
 const SECRETS: &str = "http.signing.secrets";
-const SECRET_VARIABLE: &str = "WEBHOOK_SECRET";
+pub(crate) const SECRET_VARIABLE: &str = "WEBHOOK_SECRET";
 
 /// The parts of a webhook's URL that an allow-list compares.
 pub(super) struct Address {
@@ -60,6 +62,10 @@ fn generate_secret() -> Result<String, CliError> {
         .fill(&mut bytes)
         .map_err(|_| std::io::Error::other("no random numbers are available"))?;
     Ok(format!("whsec_{}", BASE64_STANDARD.encode(bytes)))
+}
+
+fn is_unauthorized(attempt: &Value) -> bool {
+    attempt["status"] == 401 || attempt["status"] == 403
 }
 
 impl Webhook {
@@ -108,6 +114,33 @@ impl Webhook {
         Ok(Some(Self { name, origin, config, stored, generated_secret }))
     }
 
+    /// Sends the test request without storing the sink. Only the server does so, because only it has
+    /// the list of allowed URLs.
+    pub(super) async fn probe(&self) -> Result<(), CliError> {
+        let Some(caller) = hosted::caller() else { return Ok(()) };
+        let sink = HttpSink::new(caller.host.allowed_urls);
+        let settings = self.config.as_object().into_iter().flatten();
+        let settings = settings.map(|(key, value)| (key.clone(), plain(value))).collect();
+        let invalid = |what: String| CliError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
+        let config =
+            sink.config().parse_known(&settings).map_err(|problems| invalid(listed(&problems)))?;
+        let attempt = json!(sink.send_test(&config).await.map_err(|error| invalid(error.what))?);
+        self.report(&attempt);
+        match test_failure(&attempt) {
+            Some(error) if is_unauthorized(&attempt) && self.generated_secret.is_some() => {
+                Err(error.remedy(format!(
+                    "the request was signed with a temporary secret; if the receiver verifies \
+                     signatures, enter its signing secret and {RETRY}"
+                )))
+            }
+            error => error.map_or(Ok(()), Err),
+        }
+    }
+
+    fn report(&self, attempt: &Value) {
+        hosted::report("test", json!({ "origin": self.origin, "attempt": attempt }));
+    }
+
     /// Stores the sink, sends the test request, and starts the sink. Returns a summary.
     pub(super) async fn start(&self, api: &Api) -> Result<String, CliError> {
         let (Self { name, origin, config, .. }, wait) = (self, Wait { wait: true });
@@ -118,14 +151,17 @@ impl Webhook {
             let request = json!({ "name": name, "config": config, "initial_state": "STOPPED" });
             api.call(Method::POST, "/connectors", Some(&request)).await?;
         }
-        if let Some(secret) = &self.generated_secret {
-            output::note(&format!(
+        match &self.generated_secret {
+            Some(secret) if hosted::is_active() => hosted::report("signing_secret", json!(secret)),
+            Some(secret) => output::note(&format!(
                 "The receiver's signing secret is shown only now:\n{SECRET_VARIABLE}={secret}\n"
-            ));
+            )),
+            None => {}
         }
         let attempt = test(api, name).await?;
+        self.report(&attempt);
         let tested = match test_failure(&attempt) {
-            Some(error) if attempt["status"] == 401 || attempt["status"] == 403 => {
+            Some(error) if is_unauthorized(&attempt) => {
                 return Err(error
                     .kept(format!("the source connector, and connector {name} with its secret"))
                     .remedy(format!("give the receiver the signing secret, then {RETRY}")));

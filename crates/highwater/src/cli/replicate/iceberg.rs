@@ -4,6 +4,7 @@ use axum::http::Method;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_http_sink::ALLOWED_URLS;
 use highwater_verify::{Engine, Listed, TableName};
+use rustix::fs::{Access, access};
 use serde_json::{Map, Value};
 
 use super::catch_up::POLL_INTERVAL;
@@ -25,6 +26,7 @@ use crate::cli::endpoint::{Endpoint, selected};
 use crate::cli::lake::{
     LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, is_history, qualified,
 };
+use crate::cli::routes::hosted;
 use crate::error::CliError;
 use crate::output::{self, Output, plain, shell_word};
 use crate::server::Plugins;
@@ -131,12 +133,18 @@ impl Pipeline<'_> {
         launch::check_sink(api, &self.sink, &sink)
             .await
             .map_err(|error| self.with_target_remedy(error))?;
+        if hosted::is_active() {
+            self.check_folders()?;
+        }
         let lake = self.open(&sink, is_foreground)?;
         if let Some(lake) = &lake {
             refuse_other_cluster(api, lake, &sink).await?;
         }
         if let (Some(lake), Some(tables), None) = (&lake, &tables, &stored[1]) {
             refuse_foreign_tables(lake, &self.sink, tables)?;
+        }
+        if arguments.checks_only {
+            return Ok(());
         }
         if stored[1].as_ref().is_some_and(|masked| *masked != sink) && is_stored(api, &sink).await?
         {
@@ -269,6 +277,18 @@ impl Pipeline<'_> {
         })
     }
 
+    /// Checks that this process may write to each folder, or else create it.
+    fn check_folders(&self) -> Result<(), CliError> {
+        self.target.url.folders.iter().try_for_each(|folder| {
+            let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder);
+            // The final dot makes the check fail for a file.
+            access(existing.join("."), Access::WRITE_OK).map_err(|error| {
+                let what = format!("the server cannot write to {}: {error}", existing.display());
+                checks::rejected(&what, "choose a folder that the server's user may write to")
+            })
+        })
+    }
+
     /// Replaces the general remedy for a folder that is not allowed, and for missing keys.
     fn with_target_remedy(&self, error: CliError) -> CliError {
         match self.target.url.folders.first() {
@@ -298,7 +318,7 @@ impl Pipeline<'_> {
             || !is_foreground && self.target.url.urls.is_empty();
         match opened {
             Ok(lake) => Ok(Some(lake)),
-            Err(error) if is_server_only => {
+            Err(error) if is_server_only && !hosted::is_active() => {
                 output::note(&format!(
                     "warning  this command cannot read the tables, so it relies on the sink's status: {}",
                     error.what

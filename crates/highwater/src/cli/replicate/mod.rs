@@ -68,7 +68,7 @@ pub(crate) async fn run(
     arguments: &ReplicateArguments,
     plugins: Plugins,
 ) -> Result<(), CliError> {
-    let ReplicateArguments { urls, tables, name, set, .. } = arguments;
+    let ReplicateArguments { urls, tables, exclude_columns, name, set, .. } = arguments;
     let lake = LakeTarget::parse(&urls.target)?;
     if lake.is_some() {
         iceberg::refuse_sql_flags(arguments)?;
@@ -83,8 +83,8 @@ pub(crate) async fn run(
         None => Some(Endpoint::parse("source", &urls.source)?),
     };
     source.iter().filter_map(Endpoint::pooler_warning).for_each(output::note);
-    let request =
-        Request { url: &urls.source, tables, name: name.as_deref(), set, needs_trail: true };
+    let (url, name) = (urls.source.as_str(), name.as_deref());
+    let request = Request { url, tables, exclude_columns, name, set, needs_trail: true };
     let plan = Plan::new(&request, plugins, &capture::variable)?;
     let sink = format!("{}-sink", plan.name);
     if let Some(target) = lake {
@@ -233,6 +233,9 @@ impl Pipeline<'_> {
                     "New tables get only their columns and primary key, and no indexes, defaults or constraints.",
                 ),
             }
+        }
+        if self.arguments.checks_only {
+            return Ok(());
         }
         if self.arguments.until_caught_up && !is_checked {
             match self.target.connect(STATEMENT_TIMEOUT).await {

@@ -1,0 +1,85 @@
+//! Finds the connectors, the stream and the trail that exist under a pipeline's name.
+//!
+//! The commands resume and change an existing pipeline. These routes only create new ones, because
+//! an existing trail can hold the tables and columns that the request leaves out.
+
+use serde::Serialize;
+
+use crate::cli::api::Api;
+use crate::cli::capture::existing;
+use crate::cli::capture::plan::MAX_NAME;
+use crate::cli::replicate::path;
+use crate::cli::stream;
+use crate::error::{CliError, Exit};
+use crate::output::items;
+
+/// The highest number that is appended to a taken name.
+const MAX_SUFFIX: usize = 20;
+
+/// A connector, a stream or a topic.
+#[derive(Serialize)]
+pub(super) struct Part {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    name: String,
+    /// A connector's state.
+    state: Option<String>,
+}
+
+/// Returns the parts that exist of the pipeline `name`.
+pub(super) async fn parts(api: &Api, name: &str) -> Result<Vec<Part>, CliError> {
+    let mut parts = Vec::new();
+    for name in ["", "-sink", "-webhook"].map(|ending| format!("{name}{ending}")) {
+        if existing(api.get(&path(&name, "/config")).await)?.is_some() {
+            let status = api.get(&path(&name, "/status")).await.unwrap_or_default();
+            let state = [&status["tasks"][0], &status["connector"]]
+                .into_iter()
+                .find_map(|part| part["state"].as_str().map(str::to_owned));
+            parts.push(Part { kind: "connector", name, state });
+        }
+    }
+    let stateless = |kind| Part { kind, name: name.to_owned(), state: None };
+    if existing(api.get(&stream::path(name)).await)?.is_some() {
+        parts.push(stateless("stream"));
+    }
+    let topics = api.get("/highwater/v1/topics").await?;
+    if items(&topics["topics"]).iter().any(|topic| topic["name"] == name) {
+        parts.push(stateless("topic"));
+    }
+    Ok(parts)
+}
+
+fn listed(parts: &[Part]) -> String {
+    parts.iter().map(|part| format!("{} {}", part.kind, part.name)).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) async fn require_free(api: &Api, name: &str) -> Result<(), CliError> {
+    let parts = parts(api, name).await?;
+    if parts.is_empty() {
+        return Ok(());
+    }
+    let what = format!("the name {name} is in use, by {}", listed(&parts));
+    Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy("choose another name"))
+}
+
+/// Returns `name`, or else the first of `name_2`, `name_3` and so on that is free.
+pub(super) async fn first_free(api: &Api, name: &str) -> Result<String, CliError> {
+    let numbered = (2..=MAX_SUFFIX).map(|number| format!("{name:.0$}_{number}", MAX_NAME - 3));
+    for candidate in [name.to_owned()].into_iter().chain(numbered) {
+        if parts(api, &candidate).await?.is_empty() {
+            return Ok(candidate);
+        }
+    }
+    require_free(api, name).await.map(|()| name.to_owned())
+}
+
+/// Makes the error of a failed start say which parts it has left.
+pub(super) fn with_parts(error: CliError, parts: &[Part]) -> CliError {
+    if parts.is_empty() {
+        return error;
+    }
+    let mut kept = format!("these were created and remain: {}", listed(parts));
+    // The rest of the command's own text says how to remove them.
+    kept.extend(error.kept.find("; to remove them").map(|at| &error.kept[at..]));
+    error.kept(kept)
+}
