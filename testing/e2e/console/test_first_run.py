@@ -58,6 +58,16 @@ class NewConnector(ConsoleTest):
     def assert_absent(self, name):
         self.assertNotIn(name, self.server.rest("GET", "/connectors"))
 
+    def test_the_types_have_distinct_names_and_help_texts_have_no_backticks(self):
+        page = self.open("new-connector")
+        names = page.locator("a.card strong").all_inner_texts()
+        self.assertEqual(sorted(names), sorted(set(names)))
+        self.assertIn("SQL sink with Debezium's settings", names)
+        self.assert_accessible(page)
+        for address in page.locator("a.card").evaluate_all("cards => cards.map((card) => card.href)"):
+            page.goto(address)
+            self.assertNotIn("`", page.locator("main").inner_text(), address)
+
     def test_a_misspelt_key_is_named_with_the_right_one(self):
         shop, both = Shop("misspelt"), r"table\.inclde\.list.*table\.include\.list"
         config = shop.config | {"table.inclde.list": "public.orders"}

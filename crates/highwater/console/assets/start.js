@@ -1,0 +1,34 @@
+// Conveniences of the guided start, which also works without this script.
+
+/** @param {boolean} isBusy @param {string} text */
+function showBusy(isBusy, text) {
+  const banner = document.getElementById("busy");
+  const form = banner?.closest("form");
+  if (!banner || !form) return;
+  form.ariaBusy = String(isBusy);
+  banner.hidden = !text;
+  banner.textContent = text;
+}
+
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  if (!(form instanceof HTMLFormElement && form.closest(".start"))) return;
+  // A second request would replace the answer to the first, which may hold a new signing secret.
+  if (form.ariaBusy === "true") event.preventDefault();
+  else showBusy(true, event.submitter?.dataset.busy ?? "");
+});
+
+// The browser's Back button can restore the page as it was left.
+addEventListener("pageshow", () => showBusy(false, ""));
+
+document.addEventListener("click", ({ target }) => {
+  if (!(target instanceof HTMLElement && target.dataset.tick)) return;
+  for (const box of document.querySelectorAll("[data-table]")) {
+    if (box instanceof HTMLInputElement) box.checked = target.dataset.tick === "all";
+  }
+});
+
+document.addEventListener("change", ({ target }) => {
+  const columns = target instanceof Element ? target.closest(".picker details") : null;
+  columns?.querySelector("[data-count]")?.replaceChildren(String(columns.querySelectorAll(":checked").length));
+});

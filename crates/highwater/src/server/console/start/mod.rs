@@ -1,0 +1,138 @@
+//! The guided start, from a database URL to a running pipeline, in three steps.
+//!
+//! `draft` holds what was entered, `store` keeps drafts between requests, and `wording` adapts the
+//! commands' messages. The routes below `/highwater/v1/pipelines` do the work.
+
+mod draft;
+mod store;
+mod wording;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Extension;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use axum::routing::get;
+use highwater_access::{Operation, Resource};
+use serde_json::{Value, json};
+
+use super::Routes;
+use super::visit::{Page, Visit};
+use draft::{Draft, Step};
+use store::Drafts;
+
+const PIPELINES: &str = "/highwater/v1/pipelines";
+
+const EXPIRED: &str = "The form has expired, was already completed, or the server has restarted. \
+                       The overview shows whether its pipeline exists.";
+const OUTDATED: &str =
+    "That page was out of date, so nothing was done. These are the current choices.";
+
+pub(super) fn routes() -> Routes {
+    let drafts = Extension(Arc::new(Drafts::default()));
+    Routes::new().route("/console/start", get(form).post(submit)).layer(drafts)
+}
+
+fn is_allowed(visit: &Visit) -> bool {
+    visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
+}
+
+async fn form(visit: Visit) -> Response {
+    render(&visit, "", &Draft::default(), Feedback::default())
+}
+
+/// The outcome of a submission, as the page shows it.
+#[derive(Default)]
+struct Feedback {
+    /// The answer of a REST route.
+    result: Value,
+    notice: Option<&'static str>,
+}
+
+fn render(visit: &Visit, id: &str, draft: &Draft, feedback: Feedback) -> Response {
+    let template = match draft.step {
+        Step::Source => "start/source.html",
+        Step::Tables => "start/tables.html",
+        Step::Destination => "start/destination.html",
+    };
+    let data = json!({
+        "id": id,
+        "draft": draft.view(),
+        "result": feedback.result,
+        "notice": feedback.notice,
+        "server": visit.origin(),
+        "is_allowed": is_allowed(visit),
+    });
+    visit.page(template, &data)
+}
+
+async fn submit(Extension(drafts): Extension<Arc<Drafts>>, visit: Visit) -> Page {
+    if !is_allowed(&visit) {
+        // The route's own refusal names the missing permission.
+        visit.call(Method::POST, PIPELINES, None).await?;
+    }
+    let owner = format!("{} {}", visit.pass.principal(), visit.cookie.secret);
+    let noticed = |notice| Feedback { notice: Some(notice), ..Feedback::default() };
+    let (id, step) = (visit.field("draft"), Step::named(visit.field("step")));
+    let (id, mut draft) = match drafts.find(id, &owner, Instant::now()) {
+        Some(draft) if step != Step::Source && !draft.has_revision(visit.field("revision")) => {
+            return Ok(render(&visit, id, &draft, noticed(OUTDATED)));
+        }
+        Some(draft) => (id.to_owned(), draft),
+        None if step == Step::Source => {
+            let what = "the operating system supplies no random numbers";
+            let failed = || visit.fail(StatusCode::INTERNAL_SERVER_ERROR, "IO", what, "try again");
+            (store::new_id().ok_or_else(failed)?, Draft::default())
+        }
+        None => return Ok(render(&visit, "", &Draft::default(), noticed(EXPIRED))),
+    };
+    draft.read(step, &visit.fields);
+    let result = advance(&visit, &mut draft).await;
+    if result["parts"].as_array().is_some_and(|parts| !parts.is_empty())
+        || result["is_created"] == true
+    {
+        drafts.remove(&id);
+        let data = json!({ "result": result, "server": visit.origin() });
+        return Ok(visit.page("start/done.html", &data));
+    }
+    let page = render(&visit, &id, &draft, Feedback { result, notice: None });
+    drafts.put(id, owner, draft, Instant::now());
+    Ok(page)
+}
+
+/// Performs the action of the pressed button, and moves the draft to the step that comes next.
+async fn advance(visit: &Visit, draft: &mut Draft) -> Value {
+    match (draft.step, visit.field("action")) {
+        (Step::Tables, "back") => draft.step = Step::Source,
+        (Step::Destination, "back") => draft.step = Step::Tables,
+        (Step::Tables, _) if draft.has_no_table() => {
+            return json!({ "error": { "what": "No table is ticked. Tick at least one." } });
+        }
+        (Step::Source | Step::Tables, action) => {
+            let result = post(visit, "/source", draft.source_request()).await;
+            let is_reached = draft.learn(&result);
+            draft.step = match draft.step {
+                Step::Source if !is_reached => Step::Source,
+                Step::Tables if action == "next" && result["error"].is_null() => Step::Destination,
+                _ => Step::Tables,
+            };
+            return if draft.step == Step::Destination { Value::Null } else { result };
+        }
+        (Step::Destination, "create") => {
+            let mut result = post(visit, "", draft.request()).await;
+            result["is_created"] = result["error"].is_null().into();
+            return result;
+        }
+        (Step::Destination, _) => return post(visit, "/check", draft.request()).await,
+    }
+    Value::Null
+}
+
+/// Calls a pipeline route. Returns its answer, with a failure as the member `error`.
+async fn post(visit: &Visit, route: &str, body: Value) -> Value {
+    match visit.call(Method::POST, &format!("{PIPELINES}{route}"), Some(body)).await {
+        Ok(answer) => wording::for_page(answer, false),
+        Err(failure) => wording::for_page(failure.error, true),
+    }
+}

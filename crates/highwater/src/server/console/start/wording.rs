@@ -1,0 +1,74 @@
+//! Adapts the answers of the pipeline routes, whose messages address a user of the command line.
+
+use serde_json::{Value, json};
+
+use crate::output::items;
+
+/// Phrases of the commands, and the same instructions for the form.
+const PHRASES: [(&str, &str); 11] = [
+    ("run this command again, with the password in PGPASSWORD or in the URL", ENTER_PASSWORD),
+    ("run this command again, with the password in MYSQL_PWD or in the URL", ENTER_PASSWORD),
+    ("run this command again, with the password in SQLCMDPASSWORD or in the URL", ENTER_PASSWORD),
+    ("run this command again, with the password in ORACLE_PASSWORD or in the URL", ENTER_PASSWORD),
+    (
+        "run this command again, with the password in HIGHWATER_TARGET_PASSWORD or in the URL",
+        "enter the target's password, and check again",
+    ),
+    ("run this command again", "check again"),
+    ("add --name NAME", "choose another name"),
+    ("use --name ", "use the name "),
+    ("--name must", "the name must"),
+    ("add --overwrite", "tick “Replace existing rows”"),
+    ("--webhook, --webhook-set or WEBHOOK_SECRET", "the webhook's URL or signing secret"),
+];
+
+const ENTER_PASSWORD: &str = "enter the password, and check again";
+
+fn reworded(text: &str) -> String {
+    PHRASES.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
+}
+
+/// Returns an answer with its failure as the member `error`, whose SQL is apart from its remedy.
+pub(super) fn for_page(answer: Value, is_failure: bool) -> Value {
+    let mut answer = if answer.is_object() { answer } else { json!({}) };
+    let has_errors =
+        items(&answer["findings"]).iter().any(|finding| finding["severity"] == "error");
+    // The page shows the findings themselves, instead of the text that lists them.
+    let lists_findings = |text: &str| has_errors && text.contains("the source is not ready");
+    let notes = items(&answer["notes"]).iter().filter_map(Value::as_str);
+    let notes = notes.filter(|note| !lists_findings(note)).map(|note| {
+        let warning = note.strip_prefix("warning  ");
+        json!({ "is_warning": warning.is_some(), "text": reworded(warning.unwrap_or(note)) })
+    });
+    answer["notes"] = notes.collect();
+    if is_failure {
+        let text = |name: &str| answer[name].as_str().unwrap_or_default();
+        let (remedy, sql) = text("do").split_once("\n\n").unwrap_or((text("do"), ""));
+        let sql: Vec<_> =
+            sql.lines().map(|line| line.strip_prefix("    ").unwrap_or(line)).collect();
+        answer["error"] = json!({
+            "code": text("code"),
+            "what": reworded(text("what")),
+            "kept": text("kept"),
+            "do": reworded(remedy),
+            "command_do": remedy,
+            "sql": sql.join("\n"),
+            "lists_findings": lists_findings(text("what")),
+        });
+    }
+    answer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sql_of_a_remedy_is_separated_from_its_sentence() {
+        let remedy = "run this SQL, then run this command again\n\n    GRANT a;\n    GRANT b;";
+        let error = &for_page(json!({ "what": "w", "do": remedy }), true)["error"];
+        assert_eq!(error["do"], "run this SQL, then check again");
+        assert_eq!(error["sql"], "GRANT a;\nGRANT b;");
+        assert!(for_page(Value::Null, true)["error"].is_object());
+    }
+}

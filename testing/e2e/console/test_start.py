@@ -1,0 +1,346 @@
+"""The guided start: from a database URL to a stream, a webhook, another database and Iceberg."""
+
+import json
+import os
+import re
+from unittest import mock
+
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link, postgres
+from testing.support import mysql, processes
+from testing.support.http_sink import SECRET, Receiver
+from testing.support.postgres import CAPTURE, CAPTURE_PASSWORD
+from testing.support.server import RestError
+from testing.support.waiting import wait_until
+
+PIPELINES = "/highwater/v1/pipelines"
+HIDDEN = "hidden-card-number"
+TARGET_PASSWORD = "a-target-password"
+
+
+def url(database, user=CAPTURE, password=CAPTURE_PASSWORD):
+    login = f"{user}:{password}" if password else user
+    return f"postgres://{login}@127.0.0.1:{postgres().port}/{database}"
+
+
+def shop_with_cards(name):
+    """Returns a shop that also has the table `customers`, whose column `card` must stay in the database."""
+    shop = Shop(name)
+    shop.sql(f"""SET ROLE {CAPTURE}; CREATE TABLE customers (id int PRIMARY KEY, name text, card text);
+        INSERT INTO customers VALUES (1, 'Ann', '{HIDDEN}')""")
+    return shop
+
+
+def tab_to(page, control):
+    """Moves the focus to a control with the Tab key alone."""
+    expect(control).to_be_visible()
+    for _ in range(80):
+        if control.evaluate("control => control === document.activeElement"):
+            return
+        page.keyboard.press("Tab")
+    raise AssertionError(f"{control} cannot be reached by keyboard")
+
+
+def enter(page, label, text):
+    tab_to(page, page.get_by_label(label, exact=True))
+    page.keyboard.press("Control+A")
+    page.keyboard.insert_text(text)
+
+
+def press(page, name):
+    tab_to(page, button(page, name))
+    with page.expect_navigation():
+        page.keyboard.press("Enter")
+
+
+def untick(page, name):
+    box = page.get_by_role("checkbox", name=name)
+    tab_to(page, box)
+    page.keyboard.press("Space")
+    expect(box).not_to_be_checked()
+
+
+def choose(page, kind):
+    tab_to(page, page.get_by_role("radio", checked=True))
+    while not page.get_by_role("radio", name=kind).is_checked():
+        page.keyboard.press("ArrowDown")
+
+
+class GuidedStart(ConsoleTest):
+    users = {"olga": "--role operate"}
+
+    @classmethod
+    def setUpClass(cls):
+        cls.receiver = cls.enterClassContext(Receiver())
+        cls.closed = f"http://127.0.0.1:{processes.free_ports(1)[0]}"
+        cls.settings = f'worker.allowed_urls = ["{cls.receiver.origin}/hooks", "{cls.closed}"]'
+        # The commands would use these, but a request must not.
+        with mock.patch.dict(os.environ, PGPASSWORD=CAPTURE_PASSWORD, HIGHWATER_TARGET_PASSWORD=CAPTURE_PASSWORD):
+            super().setUpClass()
+
+    def setUp(self):
+        super().setUp()
+        self.receiver.reset()
+
+    def begin(self, source, **options):
+        page = self.open("start", **options)
+        enter(page, "Database URL", source)
+        press(page, "Check the database")
+        return page
+
+    def to_destination(self, shop, kind):
+        """Leaves out the column `card`, and chooses a destination."""
+        page = self.begin(url(shop.name))
+        untick(page, "card text")
+        press(page, "Continue")
+        choose(page, kind)
+        return page
+
+    def create(self, page, name):
+        press(page, "Create the pipeline")
+        expect(page.locator("#result")).to_contain_text(f"The pipeline {name} was created.")
+
+    def assert_nothing_created(self, shop):
+        self.assertEqual([name for name in self.server.rest("GET", "/connectors") if name.startswith(shop.name)], [])
+        self.assertEqual(shop.sql(f"SELECT count(*) FROM pg_replication_slots WHERE database = '{shop.name}'"), "0")
+
+    def assert_no_password(self, page):
+        self.assertNotRegex(page.content() + page.url + self.server.logged(), f"{CAPTURE_PASSWORD}|{TARGET_PASSWORD}")
+
+    def refusal(self, route, **request):
+        with self.assertRaises(RestError) as raised:
+            self.server.rest("POST", PIPELINES + route, request)
+        return str(raised.exception)
+
+    def test_the_checks_give_their_sql_and_the_shown_command_makes_the_same_stream(self):
+        shop = shop_with_cards("guided")
+        postgres().run(f"CREATE ROLE learner LOGIN PASSWORD '{CAPTURE_PASSWORD}' IN ROLE {CAPTURE}", "postgres")
+        page = self.begin(url("guidde", "learner"))
+        result = page.locator("#result")
+        expect(result).to_contain_text("guidde")
+        self.assert_accessible(page)
+        masked = page.get_by_label("Database URL").input_value()
+        enter(page, "Database URL", masked.replace("guidde", shop.name))
+        press(page, "Check the database")
+        expect(result).to_be_focused()
+        expect(page.get_by_role("checkbox", name="id integer")).to_be_disabled()
+        untick(page, "public.orders")
+        untick(page, "card text")
+        press(page, "Continue")
+        expect(result).to_contain_text("The database is not ready.")
+        self.assert_accessible(page)
+        self.assert_no_password(page)
+        [sql] = result.locator(".error pre").all_inner_texts()
+        shop.sql(sql)
+        press(page, "Continue")
+        expect(fact(page.locator("#choices"), "Columns left out")).to_have_text("public.customers.card")
+        press(page, "Check")
+        expect(result).to_contain_text("Nothing was created yet.")
+        self.assert_nothing_created(shop)
+        self.assert_accessible(page)
+        self.create(page, shop.name)
+        self.assert_accessible(page)
+        self.assert_no_password(page)
+
+        command = page.locator("#command pre").text_content()
+        self.server.shell(f"PGPASSWORD={CAPTURE_PASSWORD} " + command.replace("--name guided", "--name twin"))
+        made, twin = (self.server.rest("GET", f"/connectors/{name}/config") for name in (shop.name, "twin"))
+        self.assertEqual({key: value.replace("twin", shop.name) for key, value in twin.items()}, made)
+        shop.sql(f"INSERT INTO customers VALUES (2, 'Bob', '{HIDDEN}')")
+        for name in (shop.name, "twin"):
+            self.wait_for_record(name, "Bob")
+            self.assertNotRegex(str(self.server.records(name)), f"{HIDDEN}|first")
+        self.assertIn("Ann", self.server.shell(f"highwater stream tail {shop.name} --begin earliest --count 2"))
+        self.assertEqual(
+            self.server.rest("POST", f"{PIPELINES}/source", {"source": url(shop.name)})["name"], "guided_2"
+        )
+        self.assertIn("is in use", self.refusal("", source=url(shop.name), name=shop.name))
+
+    def test_a_webhook_is_checked_with_a_real_request_within_the_allowed_urls(self):
+        shop = shop_with_cards("hooked")
+        page = self.to_destination(shop, "A webhook")
+        result = page.locator("#result")
+        for address, cause in [
+            (f"{self.receiver.origin}/admin", "worker.allowed_urls"),
+            (self.closed, "request failed"),
+        ]:
+            enter(page, "Webhook URL", address)
+            press(page, "Check")
+            expect(result.locator(".error")).to_contain_text(cause)
+        self.assertEqual(self.receiver.requests, [])
+        enter(page, "Webhook URL", f"{self.receiver.origin}/hooks")
+        press(page, "Check")
+        expect(fact(result, "Answer")).to_contain_text("HTTP 200")
+        [request] = self.receiver.requests
+        self.assertEqual(request.headers["highwater-operation"], "test")
+        self.assertEqual(request.records[0]["value"]["op"], "test")
+        self.assert_nothing_created(shop)
+        self.assert_accessible(page)
+
+        self.create(page, shop.name)
+        expect(page.locator("#secret pre")).to_contain_text("whsec_")
+        wait_until("the rows arrive", lambda: "Ann" in json.dumps(self.receiver.accepted()))
+        self.assertNotIn(HIDDEN, json.dumps(self.receiver.accepted()))
+
+    def test_a_failed_start_lists_what_exists_and_its_command_continues(self):
+        shop = shop_with_cards("halfway")
+        self.receiver.respond = lambda _: 401
+        page = self.to_destination(shop, "A webhook")
+        enter(page, "Webhook URL", f"{self.receiver.origin}/hooks")
+        enter(page, "Signing secret", SECRET)
+        press(page, "Create the pipeline")
+        expect(page.locator("#result")).to_contain_text("The pipeline halfway is incomplete.")
+        parts = [r"Source\s+halfway\s*running", r"Sink\s+halfway-webhook\s*stopped", "Stream", "Trail"]
+        expect(page.locator("#parts li")).to_have_text([re.compile(part) for part in parts])
+        self.assertNotIn(SECRET, page.content())
+        self.assert_accessible(page)
+        self.receiver.reset()
+        self.server.shell(page.locator("#command pre").text_content())
+        wait_until("the rows arrive", lambda: "Ann" in json.dumps(self.receiver.accepted()))
+
+    def test_another_database_is_filled_without_javascript_and_without_returning_a_password(self):
+        shop = shop_with_cards("copied")
+        postgres().run(f"CREATE ROLE writer LOGIN PASSWORD '{TARGET_PASSWORD}'", "postgres")
+        postgres().run("CREATE DATABASE copy", "postgres")
+        postgres().run("REVOKE CREATE ON SCHEMA public FROM PUBLIC", "copy")
+        page = self.open("start", java_script_enabled=False)
+        result = page.locator("#result")
+
+        def submit(name):
+            with page.expect_navigation():
+                button(page, name).press("Enter")
+            self.assert_no_password(page)
+
+        page.get_by_label("Database URL").fill(url(shop.name, password=""))
+        page.get_by_label("Password").fill(CAPTURE_PASSWORD)
+        submit("Check the database")
+        page.get_by_role("checkbox", name="card text").uncheck()
+        submit("Continue")
+        page.get_by_role("radio", name="Another database").check()
+        page.get_by_label("Target URL").fill(url("copy", "writer", "wrong"))
+        submit("Check")
+        expect(result).to_contain_text("enter the target's password")
+        page.get_by_label("Target password").fill(TARGET_PASSWORD)
+        submit("Check")
+        postgres().run(result.locator(".error pre").inner_text(), "copy")
+        submit("Back")
+        expect(page.get_by_role("checkbox", name="card text")).not_to_be_checked()
+        submit("Continue")
+        submit("Check")
+        expect(result).to_contain_text("The target accepted the login")
+        self.assert_nothing_created(shop)
+        self.assertEqual(postgres().run("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'", "copy"), "0")
+        submit("Create the pipeline")
+        expect(link(page, "copied-sink")).to_be_visible()
+
+        command = page.locator("#command pre").text_content().replace("--detach", "--until-caught-up")
+        output = self.server.shell(
+            f"PGPASSWORD={CAPTURE_PASSWORD} HIGHWATER_TARGET_PASSWORD={TARGET_PASSWORD} {command}"
+        )
+        self.assertNotIn("replacing", output)
+        self.assertEqual(postgres().run("SELECT to_json(c) FROM customers c", "copy"), '{"id":1,"name":"Ann"}')
+
+    def test_iceberg_tables_are_written_only_inside_the_allowed_paths(self):
+        shop = shop_with_cards("laked")
+        page = self.to_destination(shop, "Iceberg")
+        result, lake = page.locator("#result"), self.server.files / "lake"
+        for folder, cause in [(self.server.folder / "outside", "worker.allowed_paths"), (lake, "cannot write")]:
+            lake.touch()
+            enter(page, "Iceberg location", f"iceberg:{folder}")
+            press(page, "Create the pipeline")
+            expect(result.locator(".error")).to_contain_text(cause)
+        self.assertFalse((self.server.folder / "outside").exists())
+        lake.unlink()
+        press(page, "Check")
+        expect(result).to_contain_text("the server opened the Iceberg location")
+        self.assert_nothing_created(shop)
+        self.assert_accessible(page)
+        self.create(page, shop.name)
+        wait_until("the table exists", lambda: list(lake.glob("**/customers/**/*.metadata.json")))
+        self.assertNotIn('"card"', "".join(file.read_text() for file in lake.glob("**/customers/**/*.metadata.json")))
+
+    def test_unusual_names_stay_text_and_a_renamed_column_is_not_captured_unnoticed(self):
+        shop = Shop("unusual")
+        table = '"<b>a, ""b"" 100%/c.d"'
+        shop.sql(f"""SET ROLE {CAPTURE}; CREATE TABLE {table} (id int PRIMARY KEY, "it's" text, "x.y,z" text);
+            INSERT INTO {table} VALUES (1, 'shown', '{HIDDEN}')""")
+        page = self.begin(url(shop.name))
+        expect(page.get_by_role("checkbox", name='public.<b>a, "b" 100%/c.d')).to_be_checked()
+        untick(page, "public.orders")
+        untick(page, "x.y,z")
+        press(page, "Continue")
+        shop.sql(f'ALTER TABLE {table} RENAME "x.y,z" TO "[w]"')
+        press(page, "Create the pipeline")
+        expect(page.locator("#result")).to_contain_text("no longer has the column")
+        self.assert_nothing_created(shop)
+        press(page, "Back")
+        press(page, "Check again")
+        untick(page, "[w]")
+        press(page, "Continue")
+        self.create(page, shop.name)
+        self.wait_for_record(shop.name, "shown")
+        self.assertNotRegex(str(self.server.records(shop.name)), f"{HIDDEN}|first")
+
+    def test_a_choice_that_would_capture_more_than_it_names_is_rejected(self):
+        shop = shop_with_cards("twins")
+        shop.sql(f'SET ROLE {CAPTURE}; CREATE TABLE "Orders" (id int PRIMARY KEY)')
+        refusal = self.refusal("", source=url(shop.name), tables=["public.orders"], exact=True)
+        self.assertIn("cannot tell table public.Orders", refusal)
+        output = self.server.shell(f"highwater capture {url(shop.name)} --exclude-columns customers.crad", code=1)
+        self.assertIn("correct --exclude-columns", output)
+        self.assert_nothing_created(shop)
+
+    def test_a_request_gets_neither_the_environment_nor_the_files_of_the_server(self):
+        shop = Shop("guarded")
+        passwords, bare = self.server.folder / "pgpass", url(shop.name, password="")
+        passwords.write_text(f"*:*:*:*:{CAPTURE_PASSWORD}\n")
+        passwords.chmod(0o600)
+        for source, cause in [
+            (bare, "PG_LOGIN_REFUSED"),
+            (f"{bare}?passfile={passwords}", "reads no password"),
+            (f"PGPASSFILE={passwords} psql {bare}", "environment variable"),
+            (f"{bare}?sslmode=verify-ca&sslrootcert={passwords}", "worker.allowed_paths"),
+            (f"{bare}?host={postgres().sockets}", "worker.allowed_paths"),
+        ]:
+            self.assertIn(cause, self.refusal("/source", source=source))
+        target = {"type": "database", "url": url("postgres", password="")}
+        self.assertIn("HIGHWATER_TARGET_PASSWORD", self.refusal("/check", source=url(shop.name), destination=target))
+        for mistyped in ["postgres//u:{}@127.0.0.1:1/d", "u:{}@127.0.0.1:1/d", "redis://u:{}/@127.0.0.1:1"]:
+            page = self.begin(mistyped.format(CAPTURE_PASSWORD))
+            expect(page.locator("#result")).to_contain_text("cannot be used")
+            self.assert_no_password(page)
+
+    def test_only_an_administrator_may_start_and_an_outdated_page_changes_nothing(self):
+        page = self.open("start", user="olga")
+        expect(button(page, "Check the database")).to_be_disabled()
+        expect(page.locator("main")).to_contain_text("Needs the role admin.")
+        with mock.patch.dict(self.server.headers, Authorization=f"Bearer {self.server.tokens['olga']}"):
+            self.assertIn("HTTP_NOT_ALLOWED", self.refusal("/source", source=url("postgres")))
+
+        shop = shop_with_cards("outdated")
+        page = self.begin(url(shop.name))
+        form = page.locator("main form").evaluate("form => Object.fromEntries(new FormData(form))")
+        untick(page, "card text")
+        press(page, "Continue")
+        self.assertIn("out of date", page.request.post("start", form=form | {"action": "next"}).text())
+        self.assertIn("has expired", page.request.post("start", form=form | {"draft": "other"}).text())
+        press(page, "Check")
+        expect(page.locator("#command")).to_contain_text("--exclude-columns public.customers.card")
+
+    def test_a_mysql_source_lists_its_own_database_and_leaves_out_a_column(self):
+        database = mysql.Database()
+        self.addCleanup(database.stop)
+        database.start()
+        database.run(f"""CREATE DATABASE store; CREATE DATABASE other; CREATE TABLE other.t (id INT PRIMARY KEY);
+            CREATE TABLE store.orders (id INT PRIMARY KEY);
+            CREATE TABLE store.customers (id INT PRIMARY KEY, name TEXT, card TEXT);
+            INSERT INTO store.customers VALUES (1, 'Ann', '{HIDDEN}')""")
+        page = self.begin(f"mariadb://{mysql.CAPTURE}:{mysql.CAPTURE_PASSWORD}@127.0.0.1:{database.port}/store")
+        expect(page.locator(".picker strong")).to_have_text(["store.customers", "store.orders"])
+        untick(page, "card text")
+        untick(page, "store.orders")
+        press(page, "Continue")
+        self.create(page, "store")
+        self.addCleanup(self.server.rest, "DELETE", "/connectors/store")
+        expect(page.locator("#command")).to_contain_text("MYSQL_PWD")
+        self.wait_for_record("store", "Ann")
+        self.assertNotIn(HIDDEN, str(self.server.records("store")))
