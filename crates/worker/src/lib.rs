@@ -74,6 +74,7 @@ pub use config::worker_config::{
 };
 pub use connectors_dir::declaration::Declaration;
 pub use connectors_dir::files::check_connector_files;
+pub use herder::sink_inputs::{EffectiveSettings, Feed, SinkInputs, TrailPosition};
 pub use highwater_data::Role;
 pub use plugins::Plugin;
 pub use rest::Requester;

@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 
 use crate::config::{WorkerConfig, ownership};
 use crate::doctor::{connectors, kafka};
+use crate::herder::sink_inputs::{EffectiveSettings, SinkInputs, TrailPosition};
 use crate::herder::{Herder, Reconciler, Refusal};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
@@ -116,6 +117,36 @@ impl Worker {
             Err(Refusal::Unknown(..)) => Some(Vec::new()),
             Err(_) => None,
         }
+    }
+
+    /// Returns a sink's settings and the connectors that feed it, or `None` for a source.
+    ///
+    /// # Errors
+    /// The configuration is invalid, or the log cannot be read.
+    pub async fn sink_inputs(&self, name: &str) -> Result<Option<SinkInputs>, ConnectorError> {
+        Box::pin(self.herder.sink_inputs(name)).await
+    }
+
+    /// Returns a sink's position in the trail of connector `source`, and that source's state.
+    ///
+    /// # Errors
+    /// A configuration is invalid, or the log cannot be read.
+    pub async fn trail_position(
+        &self,
+        sink: &str,
+        source: &str,
+        trail: &str,
+    ) -> Result<TrailPosition, ConnectorError> {
+        Box::pin(self.herder.trail_position(sink, source, trail)).await
+    }
+
+    /// Returns a connector's settings with the current values of its secrets, for work that logs
+    /// in as the connector does.
+    ///
+    /// # Errors
+    /// The configuration is invalid, or a reference cannot be resolved.
+    pub async fn current_settings(&self, name: &str) -> Result<EffectiveSettings, ConnectorError> {
+        Box::pin(self.herder.current_settings(name)).await
     }
 
     /// Returns the Debezium value formats of the source that writes `topic`, if it uses them.

@@ -17,7 +17,7 @@ pub(crate) mod plugins;
 mod readiness;
 mod row_history;
 mod shutdown;
-mod sink_target;
+pub(crate) mod sink_target;
 pub(crate) mod telemetry;
 mod topics;
 

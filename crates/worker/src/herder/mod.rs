@@ -20,6 +20,7 @@ mod reconciler;
 mod restore;
 mod runners;
 mod sink_check;
+pub(crate) mod sink_inputs;
 mod sink_offsets;
 mod source_check;
 mod state_listener;

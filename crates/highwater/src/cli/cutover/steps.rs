@@ -270,8 +270,9 @@ impl Cutover<'_> {
         options: &CopyOptions,
         has_copied_large_objects: bool,
     ) -> Result<(), CliError> {
+        let addresses = [self.source.address(), self.target.address()];
         let comparison =
-            Comparison::of([&mut self.source, &mut self.target], scope, options).await?;
+            Comparison::of(addresses, scope, options, &mut output::Progress::new()).await?;
         if let Err(error) = comparison.outcome(Some(pipeline), scope.tables, false) {
             output::note(&comparison.text(false));
             // The connector knows why it does not capture a table.

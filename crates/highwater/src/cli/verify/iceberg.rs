@@ -1,8 +1,10 @@
 //! `highwater verify` with Iceberg tables as the target.
 
+use std::time::Duration;
+
 use axum::http::Method;
 use highwater_iceberg::Inspector;
-use highwater_verify::{CopyOptions, compare_streamed};
+use highwater_verify::CopyOptions;
 use serde_json::{Map, Value};
 
 use super::{Comparison, INCOMPLETE, safe, tables, wait_for_pipeline};
@@ -14,7 +16,7 @@ use crate::cli::endpoint::Endpoint;
 use crate::cli::lake::{LakeTarget, NAMESPACE, UNFIT_VALUES, is_history};
 use crate::cli::pipeline::{Connector, Pipeline};
 use crate::error::{CliError, Exit};
-use crate::output;
+use crate::output::{self, Progress};
 
 pub(super) async fn run(
     cli: &Cli,
@@ -25,8 +27,8 @@ pub(super) async fn run(
     let given = given_settings(arguments)?;
     let mut endpoint = Endpoint::parse("source", &arguments.urls.source)?;
     if let Some(connector) = &arguments.connector {
-        wait_for_pipeline(&Api::of(cli)?, connector, |sink| target.is_target_of(&sink.config))
-            .await?;
+        let is_target = |sink: &Connector| target.is_target_of(&sink.config);
+        wait_for_pipeline(&Api::of(cli)?, connector, is_target, &mut Progress::new()).await?;
     }
     if let Some(folder) = target.url.folders.iter().find(|folder| !folder.is_dir()) {
         let what = format!("the target folder {} does not exist", safe(folder.display()));
@@ -54,24 +56,24 @@ pub(super) async fn run(
         )
         .remedy("verify a target whose sink has write.mode=mirror"));
     }
-    options.has_null_for_unfit =
-        sink[UNFIT_VALUES].as_str().is_some_and(|rule| rule.trim().eq_ignore_ascii_case("null"));
     let lake = target.open(&sink, &given)?;
-    let mut progress = output::Progress::new();
-    let mut say = |text: &str| progress.say(&output::cut(safe(text), 70));
-    let reports = compare_streamed(source, &lake, &tables, &options, &mut say).await?;
-    progress.end();
-    let comparison = Comparison { reports, notes: Vec::new() };
+    let comparison =
+        Comparison::of_lake(source, &lake, &sink, &tables, options, &mut Progress::new()).await?;
     comparison.print(cli.output)?;
     let interval = lake.commit_interval();
     if !comparison.is_equal() && arguments.recheck <= interval {
         output::note(&format!(
             "warning  --recheck is not longer than the sink's commit interval, so recent changes count as \
              differences. If the source is being written, add --recheck {}s",
-            (2 * interval.as_secs() + 1).min(3_600)
+            recheck_for(interval).as_secs()
         ));
     }
     comparison.outcome(pipeline.as_ref(), &all, arguments.strict)
+}
+
+/// Returns the time for which a difference must last if the sink commits at this interval.
+pub(super) fn recheck_for(interval: Duration) -> Duration {
+    Duration::from_secs((2 * interval.as_secs() + 1).min(3_600))
 }
 
 /// Parses `--sink-set`, and rejects the flags that apply only to a database.

@@ -73,7 +73,7 @@ impl Console {
             .route("/console/logout", post(login::log_out))
             .route("/console/new-connector", get(create::form).post(create::submit))
             .route("/console/connectors/{name}", get(connector::show))
-            .route("/console/connectors/{name}/{part}", get(connector::show).post(connector::act))
+            .route("/console/connectors/{name}/{part}", get(replication::tab).post(connector::act))
             .route("/console/topics", get(pages::topics))
             .route("/console/topics/{name}", get(pages::topic))
             .route("/console/doctor", get(pages::doctor))
