@@ -10,7 +10,7 @@ use crate::api_error::ApiError;
 use crate::config::StreamsConfig;
 use crate::registry::lease::Leases;
 use crate::registry::store;
-use crate::registry::{Registry, Stream};
+use crate::registry::{Checker, Registry, Stream};
 use crate::source::log::{Log, TopicPartition};
 use crate::source::schema_cache::SchemaCache;
 
@@ -26,8 +26,17 @@ pub(crate) struct Service {
     pub(crate) scans: Semaphore,
     /// The lock that is held while the streams' warnings are refreshed.
     pub(crate) refreshing: Mutex<()>,
+    /// The lock that is held during a preview, so that one runs at a time.
+    pub(crate) previews: Mutex<LastPreview>,
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,
+}
+
+/// The topic of the latest preview, and the checker of its rules.
+#[derive(Default)]
+pub(crate) struct LastPreview {
+    pub(crate) topic: String,
+    pub(crate) checker: Checker,
 }
 
 impl Service {

@@ -86,6 +86,7 @@ impl Streams {
             changing,
             scans,
             refreshing: Mutex::default(),
+            previews: Mutex::default(),
             leases,
             schemas,
         });

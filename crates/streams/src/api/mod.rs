@@ -3,6 +3,7 @@
 //! No other module folder of this crate may import from this module.
 
 mod asyncapi;
+mod preview;
 pub(crate) mod rest;
 pub(crate) mod status;
 mod yaml;

@@ -7,12 +7,12 @@ use axum::body::Bytes;
 use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::fields::Problem;
 use serde_json::{Value, json};
 
-use super::{asyncapi, status, yaml};
+use super::{asyncapi, preview, status, yaml};
 use crate::api_error::ApiError;
 use crate::registry::Stream;
 use crate::registry::{store, validate_topic};
@@ -32,6 +32,7 @@ pub(crate) fn router(service: Arc<Service>) -> Router {
         .route("/highwater/v1/streams", get(status::list))
         .route("/highwater/v1/streams/{name}", get(status::show))
         .route("/highwater/v1/streams/{name}/retention", get(status::retention))
+        .route(preview::PATH, post(preview::run))
         .with_state(service)
 }
 
@@ -227,7 +228,7 @@ fn not_stored(error: highwater_kafka::KafkaError) -> ApiError {
     ApiError::from(error).keeping("the stream is unchanged, as far as the server can tell")
 }
 
-fn checked(document: &Value) -> Result<Resource, ApiError> {
+pub(super) fn checked(document: &Value) -> Result<Resource, ApiError> {
     Resource::parse(document).map_err(|problems| {
         let all_later = problems.iter().all(|problem| problem.later);
         let code = if all_later { "not_available_yet" } else { "configuration_invalid" };
@@ -253,7 +254,11 @@ fn check_media(headers: &HeaderMap, types: &[&str]) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn json_body(headers: &HeaderMap, body: &[u8], types: &[&str]) -> Result<Value, ApiError> {
+pub(super) fn json_body(
+    headers: &HeaderMap,
+    body: &[u8],
+    types: &[&str],
+) -> Result<Value, ApiError> {
     check_media(headers, types)?;
     serde_json::from_slice(body).map_err(|error| {
         let what = format!("the request body is not valid JSON: {error}");
@@ -261,7 +266,7 @@ fn json_body(headers: &HeaderMap, body: &[u8], types: &[&str]) -> Result<Value, 
     })
 }
 
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 
 fn shown(base: &str, status: StatusCode, stream: &Stream) -> Response {

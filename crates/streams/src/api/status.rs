@@ -86,6 +86,7 @@ fn brief(stream: &Stream) -> Value {
         "contract": stream.resource.contract().to_string(),
         "qualityOfService": stream.resource.quality_of_service,
         "connections": sessions.len(),
+        "records_sent": sessions.iter().map(|session| session.progress.lock().records).sum::<u64>().to_string(),
         "activity": activity(&sessions),
         "warnings": stream.checker.latest(),
         "slowest_clients": slowest.collect::<Value>(),

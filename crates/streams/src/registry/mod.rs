@@ -28,7 +28,7 @@ use crate::resource::qos::QualityOfService;
 use crate::source::look_back::LookBackCache;
 use crate::time;
 use store::{Restored, Unreadable};
-use warnings::Checker;
+pub(crate) use warnings::Checker;
 
 /// A stream's state, as broadcast to its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

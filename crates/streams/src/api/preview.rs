@@ -1,0 +1,207 @@
+//! Runs a stream configuration over the newest records of its topic, without storing it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use highwater_access::{Session as UserSession, Sight};
+use highwater_cdc::decode::{DedupState, Operation, Overlap};
+use highwater_kafka::ReadRecord;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::rest::{JSON, checked, json_body};
+use crate::api_error::ApiError;
+use crate::format::batch::{Batch, Piece};
+use crate::format::close_reason::CloseReason;
+use crate::pipeline::processor::{Outcome, Processor, RequiredTable};
+use crate::pipeline::stream_context::StreamContext;
+use crate::pipeline::table_aliases::TableAliases;
+use crate::registry::{Checker, validate_topic};
+use crate::resource::Resource;
+use crate::service::Service;
+use crate::source::log::{Scan, TopicPartition, decode};
+
+pub(super) const PATH: &str = "/highwater/v1/topics/{topic}/stream-preview";
+
+/// The number of offsets that are read, and the maximum size of the records that are examined.
+const OFFSETS: i64 = 500;
+const MAX_BYTES: usize = 16 << 20;
+
+/// The number of delivered records in the answer, and the size above which one is left out.
+const SHOWN: usize = 20;
+const MAX_SHOWN_BYTES: usize = 32 << 10;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The stream name in a preview's records. It is not valid, so no stream accepts their `pos`.
+const NAME: &str = "(preview)";
+
+#[derive(Default, Serialize)]
+struct Counts {
+    delivered: usize,
+    excluded: usize,
+}
+
+#[derive(Default, Serialize)]
+struct Preview {
+    #[serde(flatten)]
+    total: Counts,
+    duplicates: usize,
+    tables: BTreeMap<String, Counts>,
+    /// The newest delivered records, newest first.
+    records: VecDeque<Value>,
+    /// The error with which a connection would end at one of the records.
+    error: Option<Value>,
+}
+
+/// Handles a preview. Rules see unmasked values, so the route needs permission to read the topic.
+pub(super) async fn run(
+    State(service): State<Arc<Service>>,
+    Path(topic): Path<String>,
+    pass: Option<Extension<UserSession>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<Value>, ApiError> {
+    let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
+    if resource.source().topic != topic {
+        let what = format!("source does not name the topic {topic}");
+        let remedy = "name the same topic in the path and in source";
+        return Err(ApiError::bad_request("configuration_invalid", what, remedy));
+    }
+    let sight = pass.filter(|_| resource.require_grants).and_then(|pass| pass.sight());
+    let answer = tokio::time::timeout(TIMEOUT, Box::pin(answer(&service, &resource, sight))).await;
+    let late = |_| {
+        let what = format!("the preview did not finish within {} s", TIMEOUT.as_secs());
+        let remedy = "retry in a few seconds";
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "log_unavailable", what, remedy)
+    };
+    answer.map_err(late)?.map(Json)
+}
+
+async fn answer(
+    service: &Service,
+    resource: &Resource,
+    sight: Option<Sight>,
+) -> Result<Value, ApiError> {
+    let (log, source) = (&service.log, resource.source());
+    let mut turn = service.previews.lock().await;
+    validate_topic::check(log.as_ref(), resource).await?;
+    let topic = log.topic(&source.topic).await?;
+    let topic = topic.ok_or_else(|| ApiError::trail_missing(&source.topic))?;
+    let records = newest(service, &source).await?;
+    let wait = service.config.limits.table_wait;
+    let aliases = TableAliases::new(log.clone(), service.schemas.clone(), source.clone(), wait);
+    let context = StreamContext::of(NAME, &topic, resource, sight, None, aliases);
+    let mut processor = Processor::new(context, resource.quality_of_service, DedupState::default());
+    let mut preview = Preview::default();
+    if let Err(CloseReason::Closed { code, what, remedy, .. }) =
+        preview.examine(service, &mut processor, &records).await
+    {
+        preview.error = Some(json!({ "code": code, "what": what, "do": remedy }));
+    }
+    // The checker remembers the source's answer, so that typing cannot load its database.
+    if turn.topic != source.topic {
+        (turn.topic, turn.checker) = (source.topic, Checker::default());
+    }
+    let warnings = turn.checker.warnings(resource, &service.schemas, &service.config).await;
+    let warnings =
+        warnings.iter().map(|it| json!({ "code": it.code, "what": it.what, "sql": it.sql }));
+    let mut answer = json!(preview);
+    answer["warnings"] = warnings.collect();
+    Ok(answer)
+}
+
+/// Returns the newest records of a partition, oldest first.
+async fn newest(service: &Service, source: &TopicPartition) -> Result<Vec<ReadRecord>, ApiError> {
+    let log = service.log.as_ref();
+    let end = log.end_offset(source).await?;
+    let mut scan =
+        Scan::retained(log, source, log.start_offset(source).await?.max(end - OFFSETS)..end);
+    let size = |record: &ReadRecord| record.value.as_ref().map_or(0, |value| value.len());
+    let (mut records, mut bytes) = (VecDeque::new(), 0);
+    while let Some(record) = scan.next().await? {
+        bytes += size(&record);
+        records.push_back(record);
+        while bytes > MAX_BYTES && records.len() > 1 {
+            bytes -= records.pop_front().as_ref().map_or(0, size);
+        }
+    }
+    Ok(records.into())
+}
+
+impl Preview {
+    async fn examine(
+        &mut self,
+        service: &Service,
+        processor: &mut Processor,
+        mut records: &[ReadRecord],
+    ) -> Result<(), CloseReason> {
+        while let [record, later @ ..] = records {
+            let mut batch = processor.begin_batch();
+            let outcome = loop {
+                match processor.take(record, &mut batch)? {
+                    Outcome::NeedsTable(RequiredTable { key, server }) => {
+                        let tables = service.schemas.of_server(&server).await?;
+                        let table = tables.get(&key, service.config.limits.table_wait).await;
+                        let missing =
+                            || CloseReason::undescribed(&key.table, key.version, tables.topic());
+                        processor.describe(&table.ok_or_else(missing)?, &mut batch);
+                    }
+                    Outcome::NeedsAliases(missing) => {
+                        processor.context().load_aliases(&missing).await?;
+                    }
+                    Outcome::NeedsOverlap(_) => processor.recall(Overlap::default()),
+                    Outcome::NeedsEnd(mut extent) => {
+                        while let Some(missing) = processor.extend(&mut extent, later)? {
+                            processor.context().load_aliases(&missing).await?;
+                        }
+                        processor.learn(extent);
+                    }
+                    outcome => break outcome,
+                }
+            };
+            self.count(record, &outcome);
+            self.keep(record, batch);
+            records = later;
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, record: &ReadRecord, outcome: &Outcome) {
+        let Ok(change) = decode(record) else { return };
+        // These records are delivered as part of another one.
+        let is_part = change.operation == Operation::Tombstone
+            || change.operation == Operation::Delete && change.other_key.is_some();
+        if *outcome == Outcome::Suppressed {
+            self.duplicates += 1;
+        } else if *outcome == Outcome::Sent || !is_part {
+            let table = change.qualified_table().unwrap_or_default().to_owned();
+            for counts in [&mut self.total, self.tables.entry(table).or_default()] {
+                match outcome {
+                    Outcome::Sent => counts.delivered += 1,
+                    _ => counts.excluded += 1,
+                }
+            }
+        }
+    }
+
+    fn keep(&mut self, record: &ReadRecord, batch: Batch) {
+        let offset = record.offset.to_string();
+        for piece in batch.into_pieces() {
+            let Piece::Run(run) = piece else { continue };
+            let sent: Vec<Value> = match run.text.len() > MAX_SHOWN_BYTES {
+                true => vec![Value::Null],
+                false => serde_json::from_slice(&run.text).unwrap_or_default(),
+            };
+            for sent in sent {
+                self.records.push_front(json!({ "offset": offset, "record": sent }));
+            }
+        }
+        self.records.truncate(SHOWN);
+    }
+}
