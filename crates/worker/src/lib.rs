@@ -69,8 +69,8 @@ pub use config::masking::is_suspect;
 pub use config::sink_keys::sink_keys;
 pub use config::validation_pool::ValidationPool;
 pub use config::worker_config::{
-    ConverterSetting, DefaultConverters, ExactlyOnceSupport, Sharing, TopicTracking, WorkerConfig,
-    WriterFactory,
+    ConverterSetting, DefaultConverters, ExactlyOnceSupport, LoginCheck, Sharing, TopicTracking,
+    WorkerConfig, WriterFactory,
 };
 pub use connectors_dir::declaration::Declaration;
 pub use connectors_dir::files::check_connector_files;

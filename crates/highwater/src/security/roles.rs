@@ -85,6 +85,13 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
         ["highwater", "v1", "topics", name, ..] if looks => {
             (Operation::Read, Target::Topic((*name).to_owned()))
         }
+        // A preview's rules and masks are the caller's own, so they can reveal any value.
+        ["highwater", "v1", "topics", name, "stream-preview"] if *method == Method::POST => {
+            (Operation::Read, Target::Topic((*name).to_owned()))
+        }
+        ["highwater", "v1", "connectors", name, "config", "plan"] => {
+            (Operation::AlterConfigs, Target::Connector((*name).to_owned()))
+        }
         ["highwater", "v1", "connectors", name, "overview" | "tables" | "target"] if looks => {
             (Operation::Describe, Target::Connector((*name).to_owned()))
         }
@@ -205,6 +212,8 @@ mod tests {
         ("GET", "/highwater/v1/connectors/c/overview", View),
         ("GET", "/highwater/v1/connectors/c/tables", View),
         ("GET", "/highwater/v1/topics/t/records", Admin),
+        ("POST", "/highwater/v1/topics/t/stream-preview", Admin),
+        ("POST", "/highwater/v1/connectors/c/config/plan", Admin),
         ("POST", "/console/connectors/c/pause", Everybody),
         ("GET", "/%63onsole/", View),
         ("GET", "/highwater/v1/backup", View),

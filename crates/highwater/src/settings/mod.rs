@@ -6,6 +6,7 @@ mod compaction;
 mod coordinator;
 mod distributed;
 mod flags;
+mod target_login;
 mod toml_file;
 mod worker;
 
@@ -635,6 +636,7 @@ pub(crate) fn worker_config(
     http: SocketAddr,
 ) -> WorkerConfig {
     let mut config = WorkerConfig::new(bootstrap, &http.to_string());
+    config.target_login = target_login::check;
     config.offset_flush_interval = settings.offset_flush_interval;
     config.exactly_once = settings.exactly_once;
     config.group_id.clone_from(&settings.worker_group);

@@ -73,6 +73,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/connectors/{connector}/history", "view"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/plan", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/apply", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/config/plan", "admin"),
     ("get", "/nothing/at/all", "view"),
     ("post", "/nothing/at/all", "admin"),
 ];

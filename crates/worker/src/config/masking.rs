@@ -28,7 +28,7 @@ const SUSPECT: [&str; 10] = [
 ];
 
 /// Returns true if the value of `key` must never be shown.
-fn is_secret(plugin: Option<&Plugin>, key: &str) -> bool {
+pub(super) fn is_secret(plugin: Option<&Plugin>, key: &str) -> bool {
     if let Some(option) = option_of_part(key) {
         return is_password_of_converter(option).unwrap_or_else(|| is_suspect(option));
     }
@@ -99,6 +99,10 @@ pub(crate) fn unmask(
         if is_masked_url || is_edited_url || value == MASK && is_secret(plugin, key) {
             match stored.filter(|_| !is_edited_url) {
                 Some(secret) => value.clone_from(secret),
+                None if stored.is_some() => problems.push(Problem::new(
+                    key.as_str(),
+                    "is masked, but was changed, so its stored password is not reused; specify the password",
+                )),
                 None => problems.push(Problem {
                     key: key.clone(),
                     message: "is masked, but no secret is stored for it; specify the actual value"

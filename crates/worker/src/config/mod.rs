@@ -6,6 +6,8 @@ pub(crate) mod client_overrides;
 pub(crate) mod client_settings;
 pub(crate) mod converter_keys;
 pub(crate) mod debezium;
+pub(crate) mod edit;
+pub(crate) mod effects;
 mod error_tolerance;
 pub(crate) mod exactly_once;
 pub(crate) mod keys;

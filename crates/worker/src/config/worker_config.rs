@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::{AllowedPaths, Problem};
+use futures_util::future::BoxFuture;
+use highwater_connector::{AllowedPaths, Config, ConnectorError, Problem};
 use highwater_data::{Converter, Role, SIMPLE_HEADER_CONVERTER, unknown_options};
 use highwater_kafka::{Bootstrap, KafkaError, Tls, Writer, WriterSettings};
 
@@ -17,6 +18,9 @@ use crate::telemetry::{Loggers, NoLoggers};
 /// Creates a task's writer with the delivery guarantee that its settings specify.
 pub type WriterFactory =
     Arc<dyn Fn(&WriterSettings) -> Result<Box<dyn Writer>, KafkaError> + Send + Sync>;
+
+/// An attempt to log in to a sink's target, which changes nothing there.
+pub type LoginCheck = BoxFuture<'static, Result<(), ConnectorError>>;
 
 /// Producer settings of a writer.
 #[derive(Clone, Copy, Debug)]
@@ -250,6 +254,8 @@ pub struct WorkerConfig {
     pub checks: ValidationPool,
     /// Creates the tasks' writers. See [`WriterFactory`].
     pub writers: WriterFactory,
+    /// Returns the login check for a sink's class and configuration, if that class has one.
+    pub target_login: fn(&str, &Config) -> Option<LoginCheck>,
 }
 
 impl WorkerConfig {
@@ -282,6 +288,7 @@ impl WorkerConfig {
             loggers: Arc::new(NoLoggers),
             checks: ValidationPool::default(),
             writers: Arc::new(highwater_kafka::writer),
+            target_login: |_, _| None,
         }
     }
 }

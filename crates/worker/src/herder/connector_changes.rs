@@ -1,7 +1,6 @@
 //! Applies operators' changes to connectors. Each change is written to the log before the runners
 //! receive it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use super::Herder;
 use super::error::Refusal;
 use super::restore::wanted_tasks;
 use super::validation::Admitted;
+use crate::config::edit::{Patch, patched};
 use crate::config::{debezium, keys, ownership};
 use crate::connectors_dir::Declaration;
 use crate::distributed::Work;
@@ -78,23 +78,16 @@ impl Herder {
     /// Changes some keys of a connector's configuration; `None` removes a key (KIP-477).
     ///
     /// # Errors
-    /// The connector does not exist, the configuration is invalid, or the log fails.
+    /// The connector does not exist, it no longer has the given `revision`, the configuration is
+    /// invalid, or the log fails.
     pub(crate) async fn patch_config(
         &self,
         name: &str,
-        patch: BTreeMap<String, Option<String>>,
+        patch: &Patch,
+        revision: Option<&str>,
     ) -> Result<(), Refusal> {
-        let patched = || {
-            let mut properties = self.properties(name)?;
-            for (key, value) in patch.clone() {
-                match value {
-                    Some(value) => drop(properties.insert(key, value)),
-                    None => drop(properties.remove(&key)),
-                }
-            }
-            Ok(properties)
-        };
-        let admitted = self.admit(name, patched).await?;
+        let wanted = || Ok(patched(self.properties_at(name, revision)?, patch));
+        let admitted = self.admit(name, wanted).await?;
         let target = self.configs().target(name);
         self.put(name, target, admitted).await
     }

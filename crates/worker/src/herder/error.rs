@@ -35,6 +35,8 @@ pub(crate) enum Refusal {
     NotStopped(String),
     /// 409: the consequences of an offset move have changed since the operator previewed them.
     StalePlan(String),
+    /// 409: the configuration of this connector has changed since the operator previewed an edit.
+    Changed(String),
     /// 409: a sink's consumer group has active members, and only they may commit its offsets.
     GroupInUse {
         /// The connector's name.
@@ -123,6 +125,9 @@ impl Refusal {
             | Self::Rebalancing(text)
             | Self::Unknown(_, text)
             | Self::Http(_, text) => text.clone(),
+            Self::Changed(name) => {
+                format!("The configuration of connector {name} has changed since the preview")
+            }
             Self::Unreadable { why, .. } => format!("The request body is invalid: {why}"),
             Self::Unreached { url, why } => {
                 format!("{NO_LEADER}: the worker at {url} cannot be reached: {why}")

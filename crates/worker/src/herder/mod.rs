@@ -11,6 +11,7 @@ mod baselines;
 mod connector_changes;
 mod connector_runner;
 mod dead_letters;
+mod edit_plan;
 mod error;
 mod group;
 pub(crate) mod health;

@@ -109,14 +109,22 @@ pub(crate) async fn put_config(
     }
 }
 
+/// Query parameters of `PATCH`, a Highwater extension.
+#[derive(Deserialize)]
+pub(crate) struct Condition {
+    /// The revision from a plan, which the configuration must still have.
+    revision: Option<String>,
+}
+
 pub(crate) async fn patch_config(
     State(herder): App,
     Segments(name): Segments<String>,
+    Params(condition): Params<Condition>,
     Body(Configuration(given)): Body<Configuration>,
 ) -> Answer {
     let patch = given.into_iter().map(|(key, Text(value))| (key, value)).collect();
     herder.check_undeclared(&name)?;
-    herder.patch_config(&name, patch).await?;
+    herder.patch_config(&name, &patch, condition.revision.as_deref()).await?;
     info_json(&herder, &name).map(Json)
 }
 

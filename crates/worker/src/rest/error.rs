@@ -53,6 +53,7 @@ impl Refusal {
             | Self::Declared { .. }
             | Self::GroupInUse { .. }
             | Self::StalePlan(_)
+            | Self::Changed(_)
             | Self::Rebalancing(_)
             | Self::Unreached { .. } => StatusCode::CONFLICT,
             Self::BadRequest(_)
@@ -104,6 +105,11 @@ impl Refusal {
                 "OFFSET_PLAN_STALE",
                 UNCHANGED,
                 "stop the connector if it is busy, request a new plan, and apply that",
+            ),
+            Self::Changed(_) => parts(
+                "CONFIG_CHANGED",
+                UNCHANGED,
+                "preview the change again, and save it if it still fits",
             ),
             Self::GroupInUse { session, .. } => parts(
                 "SINK_GROUP_IN_USE",

@@ -10,6 +10,7 @@ mod config_keys;
 mod connectors;
 mod dead_letters;
 mod definitions;
+mod edit_plan;
 mod error;
 pub(crate) mod forward;
 mod key_groups;
@@ -87,6 +88,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Herder>>)> {
         ("/connectors/{connector}/tasks/{task}/status", get(connectors::task_status)),
         ("/connectors/{connector}/tasks/{task}/restart", post(connectors::restart_task)),
         ("/connectors/{connector}/offsets", stored),
+        (edit_plan::PATH, post(edit_plan::plan)),
         (moves::PLAN, post(moves::plan)),
         (moves::APPLY, post(moves::apply)),
         (moves::HISTORY, get(moves::history)),

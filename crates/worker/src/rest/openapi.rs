@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use serde_json::{Map, Value, json};
 
-use super::{attempts, barrier, dead_letters, moves, schemas, snapshots};
+use super::{attempts, barrier, dead_letters, edit_plan, moves, schemas, snapshots};
 
 /// One HTTP method on one path.
 pub(crate) struct Operation {
@@ -148,7 +148,17 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "Patch the configuration; null removes a key",
         &[(200, "Connector")],
     )
-    .refused(&[400, 404])
+    .refused(&[400, 404, 409])
+    .asked(&["revision"])
+    .taking("GivenConfig"),
+    operation(
+        "post",
+        edit_plan::PATH,
+        "Preview a patch of the configuration",
+        &[(200, "EditPlan")],
+    )
+    .refused(&[404, 409])
+    .asked(&["connect", "revision"])
     .taking("GivenConfig"),
     operation(
         "get",

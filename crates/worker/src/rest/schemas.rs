@@ -13,6 +13,7 @@ pub(crate) fn all() -> Value {
         states(),
         offsets(),
         moves(),
+        edits(),
         snapshots(),
         barriers(),
         dead_letters(),
@@ -25,6 +26,19 @@ pub(crate) fn all() -> Value {
         }
     }
     all
+}
+
+fn edits() -> Value {
+    let change = json!({ "key": text(), "before": text_or_null(), "after": text_or_null() });
+    let problem = json!({ "key": text(), "message": text() });
+    let plan = json!({
+        "revision": text(), "declared_in": text_or_null(), "stored": reference("Config"),
+        "changes": list(object(change, &[])), "secret_keys": list(text()),
+        "new_addresses": list(text()), "kept_secrets": list(text()),
+        "problems": list(object(problem, &[])), "warnings": list(text()),
+        "findings": { "type": ["array", "null"], "items": { "type": "object" } },
+    });
+    json!({ "EditPlan": object(plan, &[]) })
 }
 
 fn snapshots() -> Value {

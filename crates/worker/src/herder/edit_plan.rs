@@ -1,0 +1,207 @@
+//! Previews a patch of a connector's configuration, without storing anything.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Attempt, ConnectorError, Finding, Problem, Receipt, Severity, SinkContext, SinkRecord,
+    TopicPartition,
+};
+use tokio::time::timeout;
+
+use super::{Herder, Refusal};
+use crate::config::debezium;
+use crate::config::edit::{Difference, Patch, patched};
+use crate::config::effects::Reconfiguration;
+use crate::plan::{Plan, SinkPipeline};
+use crate::plugins::{Properties, silent};
+
+/// Timeout of the check of a sink's target, and of reading a source's table descriptions.
+const TIMEOUT: Duration = Duration::from_secs(12);
+
+/// The sinks whose tasks only read from the target when they start.
+const STARTS_READ_ONLY: [&str; 1] = ["io.highwater.iceberg.IcebergSinkConnector"];
+
+/// Tells this process's revisions from those of another server or an earlier start.
+static PROCESS: LazyLock<u64> = LazyLock::new(rand::random);
+
+/// The preview of a patch.
+pub(crate) struct EditPlan {
+    pub(crate) revision: String,
+    /// The file that manages the connector, if any.
+    pub(crate) declared_in: Option<String>,
+    pub(crate) difference: Difference,
+    pub(crate) problems: Vec<Problem>,
+    /// The warnings about the new configuration, and about the effects of the change.
+    pub(crate) warnings: Vec<String>,
+    /// The results of contacting the source or target. `None` if it was not contacted.
+    pub(crate) findings: Option<Vec<Finding>>,
+}
+
+impl Herder {
+    /// Returns a text that changes whenever a connector's configuration is written, even if only a
+    /// secret changes.
+    fn revision(&self, name: &str) -> String {
+        format!("{:x}-{}", *PROCESS, self.configs().revision(name))
+    }
+
+    /// Returns a connector's configuration.
+    ///
+    /// # Errors
+    /// The connector does not exist, or its revision is not the `expected` one.
+    pub(crate) fn properties_at(
+        &self,
+        name: &str,
+        expected: Option<&str>,
+    ) -> Result<Properties, Refusal> {
+        let properties = self.properties(name)?;
+        match expected {
+            Some(expected) if expected != self.revision(name) => {
+                Err(Refusal::Changed(name.to_owned()))
+            }
+            _ => Ok(properties),
+        }
+    }
+
+    /// Validates and describes a patch. With `connects`, also checks the source or target.
+    ///
+    /// # Errors
+    /// The connector does not exist, its revision is not the `expected` one, or the log fails.
+    pub(crate) async fn plan_edit(
+        &self,
+        name: &str,
+        patch: &Patch,
+        expected: Option<&str>,
+        connects: bool,
+    ) -> Result<EditPlan, Refusal> {
+        let revision = self.revision(name);
+        let stored = debezium::as_given(&self.properties_at(name, expected)?);
+        let mut wanted = patched(stored.clone(), patch);
+        let planned = self.judged(name, &mut wanted).await;
+        let mut edit = EditPlan {
+            revision,
+            declared_in: match self.check_undeclared(name) {
+                Err(Refusal::Declared { file, .. }) => Some(file),
+                _ => None,
+            },
+            difference: Difference::of(self.plugin(&stored), &stored, patch),
+            problems: planned.as_ref().err().cloned().unwrap_or_default(),
+            warnings: Vec::new(),
+            findings: None,
+        };
+        let Ok(plan) = planned else { return Ok(edit) };
+        edit.warnings =
+            self.effects(&plan, Reconfiguration { before: &stored, after: &wanted }).await;
+        edit.warnings.extend(plan.warnings());
+        if connects {
+            edit.warnings.extend(self.sink_warnings(&plan).await.into_iter().map(|it| it.what));
+            let findings = match plan.sink() {
+                Some(sink) => Box::pin(self.check_target(sink)).await,
+                None => Some(Box::pin(self.check_source(&plan, false)).await?),
+            };
+            edit.findings = findings.map(|all| all.into_iter().map(|it| it.of(name)).collect());
+        }
+        Ok(edit)
+    }
+
+    async fn effects(&self, plan: &Plan, change: Reconfiguration<'_>) -> Vec<String> {
+        let current = self.plan(&plan.name).ok();
+        let mut tables = Vec::new();
+        if let Some(source) = current.as_ref().and_then(|it| it.tasks.first()?.source())
+            && !change.loosened_keys().is_empty()
+            && let Ok(Ok(described)) =
+                timeout(TIMEOUT, Box::pin(self.described_tables(source))).await
+        {
+            tables = described;
+        }
+        let mut effects = Vec::from_iter(change.exposure(&tables));
+        if plan.sink().is_none() {
+            effects.extend(change.on_tables());
+        }
+        let Some(current) = current else { return effects };
+        let [before, after] = [&*current, plan].map(|it| Some(&it.topics.as_ref()?.routing));
+        if before != after {
+            let moved = "The connector will write to other topics. The streams and sinks that \
+                         read the present topics receive no further changes.";
+            effects.push(moved.to_owned());
+        }
+        // Another host name may still lead to the same slot.
+        let left = current.claims.iter().filter(|claim| !plan.claims.contains(claim));
+        effects.extend(left.filter(|claim| claim.key == "slot.name").map(|claim| {
+            format!(
+                "If the new settings lead to another slot, {} remains, and retains WAL until you \
+                 drop it.",
+                claim.what
+            )
+        }));
+        effects
+    }
+
+    /// Contacts a sink's target without changing it. Returns `None` if the sink has no such check.
+    async fn check_target(&self, sink: &Arc<SinkPipeline>) -> Option<Vec<Finding>> {
+        let checked = timeout(TIMEOUT, self.contact(sink)).await;
+        let checked = checked.unwrap_or_else(|_| {
+            Err(ConnectorError {
+                what: format!("the target did not respond within {TIMEOUT:?}"),
+                remedy: "check that the target is running and reachable from this server"
+                    .to_owned(),
+                ..silent("a check", TIMEOUT)
+            })
+        });
+        let findings = checked.unwrap_or_else(|error| Some(vec![Finding::from_error(&error)]))?;
+        Some(findings.into_iter().map(|finding| sink.redactor.finding(finding)).collect())
+    }
+
+    async fn contact(&self, sink: &SinkPipeline) -> Result<Option<Vec<Finding>>, ConnectorError> {
+        if let Some(attempt) = sink.connector.send_test(&sink.config).await? {
+            return Ok(Some(Vec::from_iter(failed_test(&attempt))));
+        }
+        let class = sink.connector.classes().first().copied().unwrap_or_default();
+        if STARTS_READ_ONLY.contains(&class) {
+            sink.connector.task(&sink.config)?.start(Arc::new(Detached)).await?;
+        } else if let Some(login) = (self.config.target_login)(class, &sink.config) {
+            login.await?;
+        } else {
+            return Ok(None);
+        }
+        Ok(Some(Vec::new()))
+    }
+}
+
+/// Returns the finding for a webhook's test request, unless the receiver accepted it. The response
+/// is left out, because only administrators may see it.
+fn failed_test(attempt: &Attempt) -> Option<Finding> {
+    let what = match (attempt.status, &attempt.error) {
+        (Some(200..=299), _) => return None,
+        (Some(status), _) => format!("the receiver answered the test request with status {status}"),
+        (None, error) => {
+            format!("the test request failed: {}", error.as_deref().unwrap_or("no response"))
+        }
+    };
+    let reason = "changes are delivered only if the receiver accepts them";
+    let remedy = "check the URL, the headers, the signing secret and the receiver's log";
+    Some(Finding::new(Severity::Error, "WEBHOOK_TEST_FAILED", what, reason, remedy))
+}
+
+/// The context of a task that is started only to check its target, and receives no records.
+struct Detached;
+
+#[async_trait]
+impl SinkContext for Detached {
+    fn rewind(&self, _partition: &TopicPartition, _offset: i64) {}
+
+    fn request_commit(&self) {}
+
+    async fn report(&self, _: &SinkRecord, error: ConnectorError) -> Result<(), ConnectorError> {
+        Err(error)
+    }
+
+    fn keeps_dead_letters(&self) -> bool {
+        false
+    }
+
+    async fn publish(&self, _receipts: &[Receipt]) -> Result<(), ConnectorError> {
+        Ok(())
+    }
+}
