@@ -1,0 +1,60 @@
+//! The pages that change, stop and delete a connector.
+
+mod delete;
+mod form;
+mod settings;
+
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use serde_json::{Value, json};
+
+use super::Routes;
+use super::connector::{self, connect, own};
+use super::visit::{Failure, Page, Visit};
+
+pub(super) use form::with_unix_newlines;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/console/connectors/{name}/edit", get(settings::show).post(settings::submit))
+        .route("/console/connectors/{name}/delete", get(delete::show).post(delete::submit))
+        .route("/console/connectors/{name}/stop", post(stop))
+}
+
+async fn stop(visit: Visit) -> Page {
+    visit.call(Method::PUT, &connect(&visit, "stop"), None).await?;
+    Ok(done(&visit, "stop"))
+}
+
+/// Redirects to the connector's status, with the notice for an action.
+fn done(visit: &Visit, action: &str) -> Response {
+    Redirect::to(&format!("/console{}?done={action}", connect(visit, "status"))).into_response()
+}
+
+/// Asks the worker what a patch would do.
+async fn plan(visit: &Visit, query: &str, patch: Value) -> Result<Value, Failure> {
+    visit.call(Method::POST, &own(visit, &format!("config/plan?{query}")), Some(patch)).await
+}
+
+/// Renders a page below the connector's heading, with the members of `data`.
+async fn render(visit: &Visit, template: &str, data: Value, failure: Option<Failure>) -> Page {
+    let mut all = connector::heading(visit, "configuration").await?;
+    // The submitted fields can contain secrets.
+    all["query"] = json!({});
+    for (name, value) in data.as_object().into_iter().flatten() {
+        all[name] = value.clone();
+    }
+    let status = failure.as_ref().map_or(StatusCode::OK, |it| it.status);
+    all["failure"] = json!(failure.map(|it| it.error));
+    Ok(visit.page_with(status, template, &all))
+}
+
+/// Fails unless the form's field `confirm` has the name of the page's connector or stream.
+pub(super) fn check_confirmation(visit: &Visit) -> Result<(), Failure> {
+    if visit.field("confirm").trim() == visit.param("name").trim() {
+        return Ok(());
+    }
+    let what = format!("the confirmation is not the name {}", visit.param("name"));
+    Err(visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", &what, "type the name again"))
+}
