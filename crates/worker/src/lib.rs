@@ -80,7 +80,7 @@ pub use plugins::Plugin;
 pub use rest::Requester;
 pub use rest::forward::{Caller, ON_BEHALF_OF};
 pub use secrets::providers::SecretProviders;
-pub use summary::ConnectorSummary;
+pub use summary::{ConnectorSummary, ConnectorTopics};
 pub use telemetry::counters::describe_metrics;
 pub use telemetry::loggers::{LogLevel, Logger, Loggers, NoLoggers, ROOT};
 pub use worker::{Worker, WorkerError};

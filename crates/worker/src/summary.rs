@@ -1,9 +1,14 @@
 //! A connector's status together with the totals of its tasks' metrics.
 
+use std::collections::BTreeSet;
+
+use highwater_connector::Routing;
+use highwater_kafka::Subscription;
 use serde_json::Value;
 
 use crate::herder::Herder;
 use crate::plan::Plan;
+use crate::plugins::Properties;
 use crate::rest::status_json;
 use crate::telemetry::TaskMetrics;
 
@@ -37,6 +42,25 @@ pub struct ConnectorSummary {
     pub schema_topic: Option<String>,
     /// The topic that receives skipped records.
     pub dead_letter_topic: Option<String>,
+    /// The topics that the connector writes or reads.
+    pub topics: ConnectorTopics,
+}
+
+/// The topics of a connector. Only `active` is known while its configuration is invalid.
+#[derive(Clone, Debug, Default)]
+pub struct ConnectorTopics {
+    /// The topics to which a source sends its records, before any transform.
+    pub routing: Option<Routing>,
+    /// A source's topics for table descriptions, state and dead letters.
+    pub auxiliary: BTreeSet<String>,
+    /// The topics that a sink reads.
+    pub subscription: Option<Subscription>,
+    /// A sink's consumer group.
+    pub group: Option<String>,
+    /// The topics that the connector has used (KIP-558), including under earlier configurations.
+    pub active: BTreeSet<String>,
+    /// Whether the connector has transforms, which can change a record's topic.
+    pub has_transforms: bool,
 }
 
 /// Returns a connector's summary, or `None` if the connector does not exist.
@@ -46,7 +70,8 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
     let meter = |id| herder.shared.meters.of(name, u32::try_from(id).ok()?);
     let meters: Vec<_> = ids.filter_map(meter).collect();
     let levels = |of: fn(&TaskMetrics) -> Option<i64>| meters.iter().filter_map(move |it| of(it));
-    let plugin = herder.plugin(&herder.properties(name).ok()?);
+    let properties = herder.properties(name).ok()?;
+    let plugin = herder.plugin(&properties);
     let plan = herder.plan(name).ok();
     Some(ConnectorSummary {
         name: name.to_owned(),
@@ -60,8 +85,32 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
         last_written_ms: levels(|it| it.last_written.get()).max(),
         schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),
         dead_letter_topic: plan.as_deref().and_then(dead_letter_topic),
+        topics: topics(plan.as_deref(), &properties, herder.shared.active_topics.of(name)),
         status,
     })
+}
+
+fn topics(
+    plan: Option<&Plan>,
+    properties: &Properties,
+    active: BTreeSet<String>,
+) -> ConnectorTopics {
+    let written = plan.and_then(|plan| plan.topics.as_ref());
+    let consumer = plan.and_then(Plan::sink).map(|pipeline| &pipeline.sink.consumer);
+    let mut auxiliary = BTreeSet::new();
+    if let Some(written) = written {
+        auxiliary.extend(written.side.iter().map(|side| side.name.clone()));
+        auxiliary.extend(written.schema.clone());
+        auxiliary.extend(plan.and_then(dead_letter_topic));
+    }
+    ConnectorTopics {
+        routing: written.map(|written| written.routing.clone()),
+        auxiliary,
+        subscription: consumer.map(|consumer| consumer.subscription.clone()),
+        group: consumer.map(|consumer| consumer.group.clone()),
+        active,
+        has_transforms: properties.get("transforms").is_some_and(|names| !names.trim().is_empty()),
+    }
 }
 
 fn dead_letter_topic(plan: &Plan) -> Option<String> {
