@@ -1,7 +1,7 @@
 """`make bench-console`: how fast the overview loads, and what open consoles cost capture.
 
-The overview has 200 connectors. A load lasts from the start of the navigation until Chromium has drawn a frame
-with all rows, and each load has an empty cache.
+The overview has 200 connectors, each a pipeline of its own, which gives the largest page. A load lasts from the start
+of the navigation until Chromium has drawn a frame of the whole document, and each load has an empty cache.
 
 For the cost, one connector drains the same PostgreSQL backlog with and without 20 consoles, in pairs whose order
 alternates. Real browsers would run on other machines, so threads replay the requests that Chromium sent for the
@@ -56,7 +56,7 @@ LOADS = 11
 CPU_SECONDS = 10
 
 NOTE_FIRST_FULL_FRAME = """window.drawn = new Promise((resolve) => addEventListener("DOMContentLoaded", () => {
-  const rows = document.querySelectorAll("#connectors tbody th").length;
+  const rows = document.querySelectorAll("#connectors .step").length;
   const [{ requestStart, responseEnd }] = performance.getEntriesByType("navigation");
   requestAnimationFrame(() => setTimeout(() => resolve([rows, performance.now(), responseEnd - requestStart])));
 }))"""
@@ -184,7 +184,8 @@ class Bench:
         with self.server() as server, browser.launched() as chromium:
             idle, failing = server.file_source("idle"), server.failing_source()
             for number in range(self.connectors):
-                server.create(f"connector-{number:03}", failing if number < 3 else idle)
+                name = f"connector-{number:03}"
+                server.create(name, (failing if number < 3 else idle) | {"topic": name})
 
             def have_started() -> bool:
                 return "waiting" not in server.rest("GET", "/highwater/v1/overview")["counts"]
@@ -210,7 +211,7 @@ class Bench:
             page.goto(f"{server.url}/console/")
             rows, whole, response = page.evaluate("drawn")
         if rows != self.connectors:
-            raise RuntimeError(f"the overview has {rows} rows, not {self.connectors}")
+            raise RuntimeError(f"the overview has {rows} steps, not {self.connectors}")
         return round(whole), round(response)
 
     def load(self) -> None:

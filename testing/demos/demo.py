@@ -339,11 +339,11 @@ class Demo:
 
 
 def see_console(server, *rows):
-    """Prints the console's address, and checks that its overview has the table rows with these ids."""
+    """Prints the console's address, and checks that its overview has the steps with these ids."""
     url = f"http://{server.http}/console/"
     say(f"Opening the console at {url}")
     page = server.text("/console/")
-    if missing := [row for row in rows if f'<tr id="{row}">' not in page]:
+    if missing := [row for row in rows if f'<li id="{row}"' not in page]:
         raise RuntimeError(f"the console does not show {missing}")
 
 

@@ -23,18 +23,19 @@ class Status(ConsoleTest):
         page = self.open()
         text = server.shell("highwater status", code=1)
         report = json.loads(server.shell("highwater status --output json 2>/dev/null", code=1))
-        cells = "rows => rows.map((row) => [...row.cells].slice(0, 3).map((cell) => cell.innerText))"
-        rows = page.locator("#connectors tbody tr").evaluate_all(cells)
-        self.assertEqual([row[:2] for row in rows], [["broken", "failed"], ["well", "paused"], ["idle", "idle"]])
-        self.assertEqual(rows, [[it["name"], it["state"], it["sentence"]] for it in report["connectors"]])
-        for name, state, sentence in rows:
-            self.assertRegex(text, rf"(?m)^{name} +{state} ")
-            self.assertIn("see above" if state == "failed" else sentence, text)
+        cells = "steps => steps.map((step) => [...step.querySelectorAll('h4, h4 + .pill')].map((it) => it.innerText))"
+        rows = page.locator("#connectors .sources .step").evaluate_all(cells)
+        self.assertEqual(rows, [["broken", "failed"], ["well", "paused"], ["idle", "idle"]])
+        self.assertEqual(rows, [[it["name"], it["state"]] for it in report["connectors"]])
+        for it in report["connectors"]:
+            self.assertRegex(text, rf"(?m)^{it['name']} +{it['state']} ")
+            self.assertIn("see above" if it["state"] == "failed" else it["sentence"], text)
+        self.assertRegex(text, r"(?m)^PIPELINE .*\npaused +well \(paused\) +well +stream orders\n\n")
         self.assertIn(", ".join(page.locator("#counts .pill").all_inner_texts()), text)
         for label in ("Code", "What is safe", "What to do"):
             self.assertIn(fact(page, label).inner_text(), text)
         self.assertRegex(text, r"(?m)^orders +well ")
-        expect(page.locator("#stream-orders")).to_contain_text(report["streams"][0]["activity"])
+        expect(page.locator("#stream-orders")).to_contain_text("no clients")
 
         server.shell("highwater connector delete broken && highwater status")
         expect(page.locator("#summary")).to_contain_text("Nothing needs attention.")

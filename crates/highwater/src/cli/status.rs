@@ -19,6 +19,9 @@ const PATH: &str = "/highwater/v1/overview";
 /// widen every row.
 const NAME_WIDTH: usize = 48;
 
+/// Maximum number of names in one cell of the table of pipelines.
+const NAMES_IN_CELL: usize = 4;
+
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Moves the cursor to the top left and clears the screen (ECMA-48 CUP and ED).
@@ -81,6 +84,13 @@ fn text(url: &str, overview: &Value) -> String {
     sections.extend(problem("log", &overview["log"]));
     sections.extend(connectors.iter().filter_map(|it| named("connector", it)));
     sections.extend(streams.iter().filter_map(|it| named("stream", it)));
+    // A source that nothing reads has its row among the connectors.
+    let pipelines = items(&overview["pipelines"]).iter();
+    let rows: Vec<_> =
+        pipelines.filter(|it| !items(&it["readers"]).is_empty()).map(pipeline_row).collect();
+    if !rows.is_empty() {
+        sections.push(output::columns(&["PIPELINE", "SOURCE", "TOPICS", "READERS"], &rows));
+    }
     sections.push(output::table(
         &["CONNECTOR", "STATE", "RATE", "LAG", "BACKLOG", "SOURCE HOLDS", "DOING"],
         &connectors.iter().map(connector_row).collect::<Vec<_>>(),
@@ -143,6 +153,30 @@ fn problem(subject: &str, part: &Value) -> Option<String> {
     lines.extend(items(&part["warnings"]).iter().map(|warning| ("warning", safe(warning))));
     (!lines.is_empty())
         .then(|| format!("{subject}\n  {}", output::facts(&lines).replace('\n', "\n  ")))
+}
+
+fn pipeline_row(pipeline: &Value) -> Vec<String> {
+    let name = |name: &Value| output::cut(safe(name), NAME_WIDTH);
+    let step = |step: &Value| match step["condition"] == "running" {
+        true => name(&step["name"]),
+        false => format!("{} ({})", name(&step["name"]), safe(&step["state"])),
+    };
+    let sources = match pipeline["origin"].as_str() {
+        Some("source") => cell(&pipeline["sources"], step),
+        _ => format!("({})", safe(&pipeline["origin"])),
+    };
+    let readers = cell(&pipeline["readers"], |it| format!("{} {}", safe(&it["kind"]), step(it)));
+    vec![safe(&pipeline["condition"]), sources, cell(&pipeline["topics"], name), readers]
+}
+
+/// Formats the first items of a list, followed by a count of the remaining ones.
+fn cell(list: &Value, format: impl Fn(&Value) -> String) -> String {
+    let named: Vec<_> = items(list).iter().take(NAMES_IN_CELL).map(format).collect();
+    match items(list).len() - named.len() {
+        _ if named.is_empty() => "-".to_owned(),
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
 }
 
 fn connector_row(connector: &Value) -> Vec<String> {

@@ -34,7 +34,7 @@ const KAFKA_FILES: u64 = 2;
 pub(crate) struct EmbeddedLog {
     pub(crate) log: Log,
     pub(crate) guard: OpenKafkaSecurity,
-    coordinator: Coordinator,
+    pub(crate) coordinator: Coordinator,
     broker: Broker,
     /// A private Kafka listener for the server's own components. They can reach it regardless of
     /// the advertised address (rule L9).

@@ -192,10 +192,11 @@ impl Server {
         if let Some(log) = &log {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
         }
-        let reports = overview::router(worker.clone(), streams.clone(), log, &bootstrap)
-            .merge(topics::router(&bootstrap, worker.clone()))
-            .merge(row_history::router(&bootstrap, worker.clone()))
-            .merge(sink_target::router(&bootstrap, worker.clone()));
+        let reports =
+            overview::router(worker.clone(), streams.clone(), embedded.as_ref(), &bootstrap)
+                .merge(topics::router(&bootstrap, worker.clone()))
+                .merge(row_history::router(&bootstrap, worker.clone()))
+                .merge(sink_target::router(&bootstrap, worker.clone()));
         let checked = match &embedded {
             Some(embedded) => CheckedLog::Embedded {
                 log: embedded.log.clone(),

@@ -1,5 +1,6 @@
 //! The state of the log: the embedded log's disk use, or whether Apache Kafka answers.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::pipelines::StoredTopic;
 use crate::error::blocking;
 use crate::kafka::{self, Cluster};
 use crate::server::full_log;
@@ -41,6 +43,25 @@ impl LogStatus {
             Self::Kafka(status) => status.lock().clone(),
         }
     }
+
+    /// Returns the topics of the embedded log. Returns `None` on Apache Kafka, where the list can be
+    /// large and would have to be requested.
+    pub(super) async fn topics(&self) -> Option<BTreeMap<String, StoredTopic>> {
+        let Self::Embedded(log) = self else { return None };
+        let log = log.clone();
+        blocking(move || stored_topics(&log)).await.ok()
+    }
+}
+
+fn stored_topics(log: &Log) -> BTreeMap<String, StoredTopic> {
+    let mut topics = BTreeMap::new();
+    for topic in log.topics() {
+        let partitions =
+            (0..topic.partitions).filter_map(|index| log.partition(&topic.name, index));
+        let bytes = partitions.map(|partition| partition.size()).sum();
+        topics.insert(topic.name, StoredTopic { bytes, has_owner: topic.config.owner().is_some() });
+    }
+    topics
 }
 
 fn embedded(log: &Log) -> Value {

@@ -1,12 +1,16 @@
 //! The state of the whole server and of one connector, for `highwater status` and the console.
-//! Uses `full_log`.
+//! Uses `embedded_log` and `full_log`.
 
 mod assessment;
+mod consumer_groups;
 mod history;
 mod log_status;
+mod pipelines;
+mod rates;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -15,18 +19,22 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session};
 use highwater_kafka::Bootstrap;
-use highwater_log::Log;
 use highwater_streams::Streams;
 use highwater_worker::{ConnectorSummary, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::embedded_log::EmbeddedLog;
 use crate::error::http_error;
 use crate::output::items;
+use crate::security::sees_all_parts;
 use assessment::{ConnectorAssessment, State as Health};
+use consumer_groups::ConsumerGroups;
 use history::{History, Sample};
 use log_status::LogStatus;
+use pipelines::{Connector, Parts, Step, Stream};
+use rates::Rates;
 
 /// The parts of the server that the overview reports on.
 struct Overview {
@@ -34,20 +42,32 @@ struct Overview {
     streams: Streams,
     log: LogStatus,
     histories: Mutex<HashMap<String, History>>,
+    /// The consumer groups of the embedded log. `None` on Apache Kafka.
+    groups: Option<ConsumerGroups>,
+    /// The streams' rates. They are sampled only by requests, because reading the streams' status
+    /// makes them check their rules against the source databases.
+    stream_rates: Mutex<Rates<String>>,
 }
 
-/// Starts sampling the connectors, and returns the routes. `log` is `None` on Apache Kafka.
+/// Starts sampling the connectors, and returns the routes. `embedded` is `None` on Apache Kafka.
 pub(crate) fn router(
     worker: Worker,
     streams: Streams,
-    log: Option<Log>,
+    embedded: Option<&EmbeddedLog>,
     bootstrap: &Bootstrap,
 ) -> Router {
-    let log = log.map_or_else(
+    let log = embedded.map_or_else(
         || LogStatus::of_kafka(bootstrap, worker.configs_topic()),
-        LogStatus::Embedded,
+        |embedded| LogStatus::Embedded(embedded.log.clone()),
     );
-    let overview = Arc::new(Overview { worker, streams, log, histories: Mutex::default() });
+    let overview = Arc::new(Overview {
+        worker,
+        streams,
+        log,
+        histories: Mutex::default(),
+        groups: embedded.map(ConsumerGroups::new),
+        stream_rates: Mutex::default(),
+    });
     tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
     Router::new()
         .route("/highwater/v1/overview", get(server))
@@ -57,8 +77,17 @@ pub(crate) fn router(
 }
 
 async fn keep_sampling(overview: Weak<Overview>) {
-    while overview.upgrade().inspect(|overview| overview.sample()).is_some() {
-        tokio::time::sleep(history::INTERVAL).await;
+    while let Some(overview) = overview.upgrade() {
+        let next = tokio::time::sleep(history::INTERVAL);
+        let connectors = overview.worker.summaries();
+        let of_sinks: HashSet<_> =
+            connectors.iter().filter_map(|it| it.topics.group.clone()).collect();
+        overview.sample(connectors);
+        if let Some(groups) = &overview.groups {
+            groups.sample(&of_sinks).await;
+        }
+        drop(overview);
+        next.await;
     }
 }
 
@@ -67,7 +96,7 @@ async fn server(
     Extension(pass): Extension<Session>,
 ) -> Json<Value> {
     let log = overview.log.json().await;
-    report(&overview, log, &pass)
+    report(&overview, log, &pass).await
 }
 
 /// Returns the server overview for a user who has grants only on individual resources. Omits the
@@ -76,16 +105,41 @@ async fn granted(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Session>,
 ) -> Json<Value> {
-    report(&overview, Value::Null, &pass)
+    report(&overview, Value::Null, &pass).await
 }
 
-/// Reports the connectors and streams that the user may describe.
-fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
+/// Returns true if the user may describe everything that a pipeline can contain.
+pub(super) fn sees_whole_pipelines(pass: &Session) -> bool {
+    let others = [Resource::Topic("*"), Resource::Group("*")];
+    sees_all_parts(pass) && others.into_iter().all(|all| pass.allows(Operation::Describe, all))
+}
+
+/// Reports the connectors, streams and pipelines that the user may describe.
+async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
+    let stored = overview.log.topics().await;
     let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
     let now = Timestamp::now();
     let mut summaries = overview.worker.summaries();
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
+    let mut streams = overview.stream_entries();
+    streams.retain(|it| it["name"].as_str().is_some_and(|name| is_shown(Resource::Stream(name))));
+    let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
+    groups.retain(|group| is_shown(Resource::Group(&group.name)));
+    let steps = summaries.iter().zip(&connectors).map(|(summary, (state, entry))| Connector {
+        step: Step::of_connector(*state, entry),
+        topics: &summary.topics,
+        has_tables: summary.schema_topic.is_some(),
+    });
+    let is_complete = sees_whole_pipelines(pass);
+    let pipelines = pipelines::assemble(Parts {
+        connectors: steps.collect(),
+        streams: streams.iter().map(Stream::of).collect(),
+        groups,
+        stored: stored.as_ref(),
+        shows_topic: &|topic| is_shown(Resource::Topic(topic)),
+        is_complete,
+    });
     // Sort all healthy states alike, so that a connector keeps its row as it alternates between
     // moving and idle.
     connectors.sort_by_key(|(state, _)| Health::Moving.min(*state));
@@ -93,8 +147,6 @@ fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
     for (state, _) in &connectors {
         *counts.entry(*state).or_default() += 1;
     }
-    let mut streams = overview.streams.status();
-    streams.retain(|it| it["name"].as_str().is_some_and(|name| is_shown(Resource::Stream(name))));
     let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
         || streams.iter().chain([&log]).any(|it| it["error"].is_object());
     Json(json!({
@@ -104,6 +156,8 @@ fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
         "counts": counts,
         "connectors": connectors.into_iter().map(|(_, entry)| entry).collect::<Value>(),
         "streams": streams,
+        "pipelines": pipelines,
+        "pipelines_complete": is_complete,
         "log": log,
     }))
 }
@@ -128,8 +182,21 @@ fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
 }
 
 impl Overview {
-    fn sample(&self) {
-        let (now, connectors) = (Timestamp::now(), self.worker.summaries());
+    /// Returns the status of every stream, with the rate at which it sends records to its clients.
+    fn stream_entries(&self) -> Vec<Value> {
+        let (mut streams, now) = (self.streams.status(), Instant::now());
+        let mut rates = self.stream_rates.lock();
+        rates.expire(now);
+        for stream in &mut streams {
+            let name = stream["name"].as_str().unwrap_or_default().to_owned();
+            let sent = stream["records_sent"].as_str().and_then(|count| count.parse().ok());
+            stream["rate"] = sent.and_then(|sent| rates.observe(name, sent, now)).into();
+        }
+        streams
+    }
+
+    fn sample(&self, connectors: Vec<ConnectorSummary>) {
+        let now = Timestamp::now();
         let mut histories = self.histories.lock();
         // The histories of deleted connectors are left in `previous`.
         let mut previous = std::mem::take(&mut *histories);

@@ -1,0 +1,163 @@
+//! Connects each reader to the sources of its topics.
+
+use std::collections::{BTreeMap, HashMap};
+
+use highwater_connector::Routing;
+
+use super::step::{Group, Kind, Step};
+use super::topics::{self, Names, Stored};
+use super::{Connector, Parts};
+
+/// The steps and topics of one pipeline, before its assessment.
+pub(super) struct Wired<'a> {
+    pub(super) sources: Vec<Step>,
+    /// The topics, including those that the user may not describe.
+    pub(super) topics: Names<'a>,
+    pub(super) routing: &'static str,
+    pub(super) has_tables: bool,
+    pub(super) readers: Vec<Step>,
+}
+
+/// The pipelines so far, and their indexes.
+struct Wiring<'a> {
+    pipelines: Vec<Wired<'a>>,
+    /// The pipeline that has exactly these topics. Sources that share their topics share it.
+    by_topics: HashMap<Names<'a>, usize>,
+    /// The pipelines whose sources write a topic.
+    by_topic: HashMap<&'a str, Vec<usize>>,
+    /// The pipeline whose per-table topics have this prefix.
+    by_prefix: HashMap<&'a str, usize>,
+    shows_topic: &'a dyn Fn(&str) -> bool,
+}
+
+/// Moves the steps out of `parts` into pipelines. A reader's topics that no source writes form a
+/// pipeline without sources. A group appears only in pipelines that exist without it.
+pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
+    let mut wiring = Wiring {
+        pipelines: Vec::new(),
+        by_topics: HashMap::new(),
+        by_topic: HashMap::new(),
+        by_prefix: HashMap::new(),
+        shows_topic: parts.shows_topic,
+    };
+    let (sinks, sources): (Vec<_>, Vec<_>) =
+        parts.connectors.drain(..).partition(|connector| connector.step.kind == Kind::Sink);
+    for source in sources {
+        wiring.add_source(source, parts.stored);
+    }
+    let stored = parts.stored.into_iter().flat_map(BTreeMap::keys).map(String::as_str);
+    let stored = stored.filter(|topic| (parts.shows_topic)(topic));
+    let known: Names<'_> = wiring.by_topic.keys().copied().chain(stored).collect();
+    for stream in parts.streams.drain(..) {
+        wiring.add_reader(&stream.step, stream.topic.into_iter().collect());
+    }
+    for sink in sinks {
+        wiring.add_reader(&sink.step, topics::read(sink.topics, &known, parts.stored));
+    }
+    for (index, pipeline) in wiring.pipelines.iter().enumerate() {
+        if pipeline.sources.is_empty() {
+            for topic in &pipeline.topics {
+                wiring.by_topic.entry(topic).or_default().push(index);
+            }
+        }
+    }
+    for group in &parts.groups {
+        wiring.add_group(group);
+    }
+    wiring.pipelines
+}
+
+impl<'a> Wiring<'a> {
+    /// Returns the index of the pipeline with these topics, which it creates if necessary. Steps
+    /// without topics have nothing in common, so each gets its own.
+    fn pipeline_of(&mut self, topics: Names<'a>) -> usize {
+        if let Some(index) = self.by_topics.get(&topics).filter(|_| !topics.is_empty()) {
+            return *index;
+        }
+        self.by_topics.insert(topics.clone(), self.pipelines.len());
+        let (sources, readers) = (Vec::new(), Vec::new());
+        self.pipelines.push(Wired {
+            sources,
+            topics,
+            routing: "topics",
+            has_tables: false,
+            readers,
+        });
+        self.pipelines.len() - 1
+    }
+
+    fn add_source(&mut self, source: Connector<'a>, stored: Stored<'a>) {
+        let written = topics::written(source.topics, stored);
+        let index = self.pipeline_of(written.clone());
+        for topic in written.into_iter().chain(topics::auxiliary(source.topics)) {
+            let writers = self.by_topic.entry(topic).or_default();
+            if !writers.contains(&index) {
+                writers.push(index);
+            }
+        }
+        let pipeline = &mut self.pipelines[index];
+        match &source.topics.routing {
+            Some(Routing::Trail(_)) => pipeline.routing = "trail",
+            Some(Routing::Tables(prefix)) => {
+                pipeline.routing = "tables";
+                self.by_prefix.insert(prefix, index);
+            }
+            Some(Routing::Shared(_)) | None => {}
+        }
+        pipeline.has_tables |= source.has_tables;
+        pipeline.sources.push(source.step);
+    }
+
+    /// Returns the pipelines of a topic. A per-table topic has one before its first record.
+    fn pipelines_of(&self, topic: &str) -> Vec<usize> {
+        self.by_topic.get(topic).cloned().unwrap_or_else(|| {
+            let prefixes = topic.match_indices('.').filter_map(|(dot, _)| topic.get(..dot));
+            prefixes.filter_map(|prefix| self.by_prefix.get(prefix).copied()).collect()
+        })
+    }
+
+    fn add_reader(&mut self, reader: &Step, topics: Names<'a>) {
+        let mut shares = BTreeMap::<usize, Vec<&str>>::new();
+        let mut sourceless = Names::new();
+        for topic in topics {
+            let pipelines = self.pipelines_of(topic);
+            if pipelines.is_empty() {
+                sourceless.insert(topic);
+            }
+            for index in pipelines {
+                shares.entry(index).or_default().push(topic);
+            }
+        }
+        if shares.is_empty() || !sourceless.is_empty() {
+            let share = sourceless.iter().copied().collect();
+            shares.insert(self.pipeline_of(sourceless), share);
+        }
+        self.attach(&shares, |_| reader.clone());
+    }
+
+    /// Adds a group by the topics that the user may describe, as OffsetFetch would list them.
+    fn add_group(&mut self, group: &Group) {
+        let mut shares = BTreeMap::<usize, Vec<&str>>::new();
+        for topic in group.topics.keys().filter(|topic| (self.shows_topic)(topic)) {
+            for index in self.pipelines_of(topic) {
+                shares.entry(index).or_default().push(topic);
+            }
+        }
+        self.attach(&shares, |topics| Step::of_group(group, topics));
+    }
+
+    /// Adds one reader to each pipeline in `shares`, which has the reader's sorted topics there.
+    fn attach(&mut self, shares: &BTreeMap<usize, Vec<&str>>, reader: impl Fn(&[&str]) -> Step) {
+        let shows_topic = self.shows_topic;
+        for (index, share) in shares {
+            let pipeline = &mut self.pipelines[*index];
+            let mut shown = pipeline.topics.iter().filter(|topic| shows_topic(topic));
+            let reads_all = shown.all(|topic| share.binary_search(topic).is_ok());
+            let own = share.iter().filter(|topic| shows_topic(topic));
+            let mut step = reader(share);
+            step.topics = (!reads_all).then(|| own.map(|topic| (*topic).to_owned()).collect());
+            step.shared = shares.len() > 1;
+            pipeline.readers.push(step);
+        }
+    }
+}
