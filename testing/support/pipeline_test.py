@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
-from testing.support.remedy import alternative, steps
+from testing.support.remedy import alternative, missing_from, page_of, steps
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
@@ -124,7 +124,10 @@ class PipelineTest(unittest.TestCase):
         return {"offsets.storage.topic": topic}
 
     def fails(self, code: str) -> str:
-        """Waits until the task has failed or keeps retrying with this code, and returns the remedy in its status."""
+        """Waits until the task has failed or keeps retrying with this code, and returns the remedy in its status.
+
+        The code's page must have the remedy's commands.
+        """
 
         def new_error() -> Any:
             task = self.task()
@@ -135,6 +138,8 @@ class PipelineTest(unittest.TestCase):
         error = self.wait(f"the task fails with {code}", new_error)
         self.seen.append(error)
         self.assertEqual(error["code"], code, error)
+        missing = missing_from(page_of(code), error["do"], self.name)
+        self.assertEqual(missing, [], f"the page of {code} in errors.toml differs from: {error['do']}")
         return str(error["do"])
 
     def paste(self, text: str) -> None:

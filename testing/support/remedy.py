@@ -1,7 +1,14 @@
 """Finds the alternatives in the `do` text of an error, and the commands in them that an operator would paste."""
 
 import re
+import shlex
 from collections.abc import Iterator
+from itertools import pairwise
+
+from testing.support.paths import REPOSITORY
+
+PAGES = REPOSITORY / "docs" / "reference" / "errors"
+PAGE_COMMAND = re.compile(r"(?:^|`)(highwater [^`#\n]+)", re.MULTILINE)
 
 SEPARATOR = re.compile(r"[;,.] (?:[oO]r|[tT]o (?:prevent|continue|stop)|Instead|if the error remains)\b")
 STEP = re.compile(
@@ -23,3 +30,35 @@ def steps(text: str, connector: str) -> Iterator[tuple[str, str]]:
     for found in STEP.finditer(text):
         if found.lastgroup and (found.lastgroup != "shell" or connector in found[0]):
             yield found.lastgroup, found[0].strip()
+
+
+def form(command: str) -> set[str]:
+    """Returns what a command changes: its verb, alone and with each key, field or target. Values are left out.
+
+    The console has the same rule, and offers a button only for a command whose form is on the error's page.
+    """
+    words = shlex.split(command)[1:]
+    if words[0] == "snapshot":
+        return {"snapshot"}
+    verb, parts = " ".join(words[:2]), []
+    for flag, word in pairwise(words[2:]):
+        if flag in ("--to", "--remove"):
+            parts.append(f"{flag} {word}")
+        elif word == "--scn" or ("=" in word and flag not in ("--partition", "--reason")):
+            parts.append(word.partition("=")[0])
+    return {verb, *(f"{verb} {part}" for part in parts)}
+
+
+def missing_from(page: str, remedy: str, connector: str) -> list[str]:
+    """Returns the forms of a remedy's `highwater` commands that a page lacks."""
+    known = {part for command in PAGE_COMMAND.findall(page.replace("\\\n", "")) for part in form(command)}
+    # A changed configuration also restarts the tasks.
+    if known & {"connector patch", "connector update"}:
+        known.add("connector restart")
+    commands = [step for kind, step in steps(remedy, connector) if kind == "shell"]
+    return sorted({part for command in commands for part in form(command)} - known)
+
+
+def page_of(code: str) -> str:
+    """Returns the page of an error code."""
+    return (PAGES / f"{code}.md").read_text(encoding="utf-8")

@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from testing.support.paths import REPOSITORY
-from testing.support.remedy import alternative, steps
+from testing.support.remedy import alternative, missing_from, page_of, steps
 
 HERE = Path(__file__).resolve().parent
 CATALOG = REPOSITORY / "docs" / "reference" / "errors.toml"
@@ -69,3 +69,20 @@ class Reader(unittest.TestCase):
             [alternative(remedy, words) for words in ("", "skip", "absent")],
             ["restore it; restart", " skip: one; two", ""],
         )
+
+
+class Pages(unittest.TestCase):
+    def test_another_way_to_start_over_is_a_difference(self) -> None:
+        remedy = "start over: highwater offsets set a --to snapshot --dry-run"
+        self.assertEqual(missing_from(page_of("PG_SLOT_MISSING"), remedy, "a"), [])
+        page = "highwater offsets delete shop\nhighwater offsets set shop lsn=0/1"
+        self.assertEqual(missing_from(page, remedy, "a"), ["offsets set --to snapshot"])
+
+    def test_keys_must_match_and_values_need_not(self) -> None:
+        page = "Run `highwater connector patch shop a.b=1`."
+        self.assertEqual(missing_from(page, "highwater connector patch x a.b=2 c.d=3", "x"), ["connector patch c.d"])
+
+    def test_the_commands_of_every_stopping_code_can_be_read(self) -> None:
+        for code in stopping_codes() | provoked_codes():
+            with self.subTest(code):
+                self.assertEqual(missing_from(page_of(code), "", "a"), [])
