@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Redirect};
 use highwater_access::{Operation, Resource};
 use serde_json::{Value, json};
 
+use super::repair;
 use super::visit::{Failure, Page, Visit};
 use crate::output::{items, plain, segment};
 
@@ -38,7 +39,7 @@ pub(super) async fn heading(visit: &Visit, tab: &str) -> Result<Value, Failure> 
 
 /// Renders one tab of a connector's page. After a form submission, `outcome` contains the resulting
 /// `plan` or `error`.
-async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) -> Page {
+pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) -> Page {
     let parts = match tab {
         "status" => {
             vec![("status", connect(visit, "status")), ("topics", connect(visit, "topics"))]
@@ -57,6 +58,7 @@ async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome: Value) ->
     };
     let mut data = heading(visit, tab).await?;
     data["outcome"] = outcome;
+    data["stale_button"] = repair::stale_button(&data["connector"]);
     for (name, path) in parts {
         data[name] = visit.get_part(&path).await;
     }
@@ -130,7 +132,7 @@ fn target(visit: &Visit) -> Value {
     target
 }
 
-async fn plan(visit: &Visit, earlier: Option<Failure>) -> Page {
+pub(super) async fn plan(visit: &Visit, earlier: Option<Failure>) -> Page {
     let planned = visit.call(Method::POST, &own(visit, "offsets/plan"), Some(target(visit))).await;
     let (plan, failure) = match planned {
         Ok(plan) => (plan, earlier),

@@ -6,6 +6,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use serde_json::{Value as Json, json};
 
 use super::render::value;
+use super::repair::markup;
 use crate::output::{segment, shell_word};
 use crate::units;
 
@@ -45,6 +46,7 @@ pub(super) fn register(environment: &mut Environment<'_>) {
         value(&chart(&points.iter().map(number).collect::<Vec<_>>()))
     });
     environment.add_filter("error_page", |text: &str| Value::from_safe_string(error_page(text)));
+    markup::register(environment);
 }
 
 fn number(value: &Value) -> Option<f64> {
@@ -94,12 +96,26 @@ fn chart(series: &[Option<f64>]) -> Json {
 }
 
 /// Renders an error code's Markdown page as HTML. Keeps only the links to other error codes,
-/// because the console does not serve the rest of the documentation.
+/// because the console does not serve the rest of the documentation. Commands get a copy button.
 fn error_page(markdown: &str) -> String {
-    let mut is_linked = false;
+    let (mut is_linked, mut block) = (false, None);
     let events = Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|mut event| {
         match &mut event {
             Event::Html(_) => return None,
+            Event::Start(Tag::CodeBlock(_)) => {
+                block = Some(String::new());
+                return None;
+            }
+            Event::Text(text) if let Some(block) = &mut block => {
+                block.push_str(text);
+                return None;
+            }
+            Event::End(TagEnd::CodeBlock) => {
+                return Some(Event::Html(markup::block(&block.take()?).into()));
+            }
+            Event::Code(text) if let Some(html) = markup::inline(text) => {
+                return Some(Event::InlineHtml(html.into()));
+            }
             Event::InlineHtml(text) => return Some(Event::Text(text.clone())),
             Event::Start(Tag::Link { dest_url, .. }) => {
                 let code = dest_url.strip_suffix(".md").filter(|code| !code.contains('/'));

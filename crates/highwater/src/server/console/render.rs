@@ -50,7 +50,7 @@ fn needs_escape(letter: char) -> bool {
 
 /// Escapes control characters and Unicode bidirectional marks, so that displayed data cannot hide
 /// or reorder text on the page.
-fn visible(text: &str) -> String {
+pub(super) fn visible(text: &str) -> String {
     let shown =
         |it: char| if needs_escape(it) { it.escape_default().to_string() } else { it.into() };
     text.chars().map(shown).collect()

@@ -1,0 +1,219 @@
+"""The buttons of a remedy, its copy buttons, dead letters and a webhook's attempts."""
+
+import json
+import re
+
+from testing.e2e.console.console_test import PHONE, ConsoleTest, Shop, button, expect, fact, link
+from testing.support.http_sink import Receiver, Response
+from testing.support.waiting import wait_until
+
+# The words of commands that occupy more than one line.
+BROKEN_WORDS = """() => [...document.querySelectorAll(".copy :is(pre, code)")].flatMap((command) => {
+  const [texts, range, broken] = [document.createTreeWalker(command, NodeFilter.SHOW_TEXT), new Range(), []];
+  while (texts.nextNode()) {
+    for (const word of texts.currentNode.data.matchAll(/\\S+/g)) {
+      range.setStart(texts.currentNode, word.index);
+      range.setEnd(texts.currentNode, word.index + word[0].length);
+      if (range.getClientRects().length > 1) broken.push(word[0]);
+    }
+  }
+  return broken;
+})"""
+CLIPBOARD = ["clipboard-read", "clipboard-write"]
+
+
+def actions(page):
+    return page.locator(".actions").locator("a, button")
+
+
+class RepairTest(ConsoleTest):
+    users = {"operator": "--role operate"}
+
+    def activate(self, page, target):
+        with page.expect_navigation() as navigation:
+            target.press("Enter")
+        return navigation.value.status
+
+    def assert_words_are_whole(self, page):
+        size = page.viewport_size
+        page.set_viewport_size(PHONE)
+        self.assertEqual(page.evaluate(BROKEN_WORDS), [])
+        page.set_viewport_size(size)
+
+    def config(self, name):
+        return self.server.rest("GET", f"/connectors/{name}/config")
+
+
+class Sources(RepairTest):
+    def test_a_row_is_skipped_once_and_only_by_an_administrator(self):
+        self.tolerate_status(400)
+        self.tolerate_status(409)
+        shop = Shop("skips").capture(self.server, {"producer.override.max.request.size": "20000"})
+        shop.insert("x" * 30_000)
+        shop.insert("after the large row")
+        self.wait_for_state("skips", "failed")
+
+        page = self.open("connectors/skips", user="operator")
+        expect(button(page, "Skip this row…")).to_be_disabled()
+        expect(page.locator(".actions")).to_contain_text("Needs the role admin.")
+        page.goto(".")
+        self.activate(page, link(page, "Skip this row…"))
+        expect(button(page, "Skip the row")).to_be_disabled()
+        form = page.locator("#repair").evaluate("form => Object.fromEntries(new FormData(form))")
+        self.assertEqual(page.request.post("connectors/skips/repair", form=form).status, 403)
+
+        page, late = self.open("connectors/skips"), self.open("connectors/skips")
+        labels = [re.compile(r"Set producer\S+ to \d+…"), "Skip this row…", "Set errors.tolerance to all…"]
+        expect(actions(page)).to_have_text(labels)
+        self.assert_words_are_whole(page)
+        self.assert_accessible(page)
+        self.activate(page, actions(page).first)
+        expect(page.locator("#repair .banner pre")).to_contain_text("highwater topic set skips max.message.bytes=")
+        expect(fact(page, "Now")).to_have_text("20000")
+        self.activate(page, link(page, "Cancel"))
+        self.activate(late, link(late, "Set errors.tolerance to all…"))
+
+        self.activate(page, link(page, "Skip this row…"))
+        page.get_by_label("Reason").fill("é" * 150)
+        self.assertEqual(self.activate(page, button(page, "Skip the row")), 400)
+        expect(page.get_by_label("Reason")).to_have_value("é" * 150)
+        page.get_by_label("Reason").fill("sent by <mail>")
+        self.activate(page, button(page, "Skip the row"))
+        expect(page.locator("#repaired")).to_be_focused()
+        self.wait_for_record("skips", "after the large row")
+        self.wait_for_record("skips", "sent by <mail>")
+
+        self.assertEqual(self.activate(late, button(late, "Apply the change")), 409)
+        expect(fact(late, "Code")).to_have_text("CONSOLE_REMEDY_STALE")
+        self.assertNotIn("errors.tolerance", self.config("skips"))
+
+    def test_a_rejected_login_leads_to_the_password(self):
+        self.server.create("login", Shop("login").config | {"database.password": "wrong"})
+        self.wait_for_state("login", "failed")
+        page = self.open("connectors/login")
+        expect(actions(page).first).to_have_text("Edit database.password")
+        expect(actions(page).first).to_have_attribute("href", "/console/connectors/login/edit?focus=database.password")
+
+    def test_a_table_name_adds_no_button_and_the_copied_sql_works(self):
+        shop = Shop("named")
+        table = "x; highwater offsets set named --remove publication; y"
+        shop.sql(f'SET ROLE {shop.config["database.user"]}; CREATE TABLE "{table}" (note text)')
+        self.server.create("named", shop.config | {"table.include.list": r"public\.orders,public\.x.*"})
+        self.wait_for_state("named", "failed")
+        page = self.open("connectors/named", permissions=CLIPBOARD)
+        expect(fact(page, "What to do")).to_contain_text(table)
+        expect(actions(page)).to_have_text(["Restart the connector"])
+        expect(button(page, "Copy the command")).to_have_count(1)
+
+        button(page, "Copy the SQL").press("Enter")
+        shop.sql(wait_until("the SQL is copied", lambda: page.evaluate("navigator.clipboard.readText()")))
+        self.activate(page, button(page, "Restart the connector"))
+        self.wait_for_record("named", "first")
+
+    def test_a_stale_table_is_read_again_from_the_doctor(self):
+        shop = Shop("rewritten").capture(self.server, {"table.change.handling.mode": "warn"})
+        self.server.shell("highwater connector stop rewritten")
+        shop.sql("ALTER TABLE orders ALTER note TYPE text USING upper(note)")
+        self.server.shell("highwater connector resume rewritten")
+        page = self.open("connectors/rewritten")
+        expect(actions(page)).to_have_text(["Snapshot the table…"])
+
+        page.goto("doctor?run=true")
+        self.assert_words_are_whole(page)
+        self.activate(page, link(page, "Snapshot the table…"))
+        expect(page.locator("#repair li")).to_have_text(["public.orders"])
+        self.activate(page, button(page, "Start the snapshot"))
+        self.wait_for_record("rewritten", "FIRST")
+
+    def test_the_commands_of_an_error_page_can_be_copied(self):
+        page = self.open("codes/HTTP_SINK_RECORD_REJECTED", permissions=CLIPBOARD)
+        button(page.locator("p", has_text="Make the receiver accept"), "Copy the command").press("Enter")
+        copied = wait_until("it is copied", lambda: page.evaluate("navigator.clipboard.readText()"))
+        self.assertEqual(copied, "highwater connector restart hook")
+        self.assert_words_are_whole(page)
+        self.assert_accessible(page)
+
+
+class Webhooks(RepairTest):
+    NAME = "it's a <hook> 100%"
+    PATH = "it's%20a%20%3Chook%3E%20100%25"
+    ANSWER = "<b>no</b>; highwater connector delete hook"
+
+    @classmethod
+    def setUpClass(cls):
+        cls.receiver = cls.enterClassContext(Receiver())
+        cls.settings = f'worker.allowed_urls = ["{cls.receiver.origin}/hooks"]'
+        super().setUpClass()
+
+    def replays(self):
+        requests = [it for it in self.receiver.requests if it.status == 200 and "highwater-replay" in it.headers]
+        return [re.search(r"bad \d", json.dumps(it.records))[0] for it in requests]
+
+    def test_a_rejecting_receiver_is_diagnosed_and_its_letters_are_replayed(self):
+        rejection = Response(422, body=[self.ANSWER.encode()])
+        self.receiver.respond = lambda request: rejection if b"bad" in request.body else 200
+        shop = Shop("hooked").capture(self.server)
+        for number in range(4):
+            shop.insert(f"bad {number}")
+        config = {"connector.class": "HttpSink", "topics": "hooked", "http.url": f"{self.receiver.origin}/hooks"}
+        self.server.create(self.NAME, config | {"begin": "earliest"})
+
+        page = self.open(f"connectors/{self.PATH}")
+        self.activate(page, link(page, "See what the receiver answered"))
+        expect(page.locator("#attempts tbody tr", has_text="HTTP 422").first).to_contain_text(self.ANSWER)
+        self.activate(page, button(page, "Send a test request"))
+        expect(page.locator("#test")).to_contain_text("The receiver accepted the test request")
+        self.assert_accessible(page)
+
+        self.activate(page, link(page, "Status"))
+        expect(actions(page)).to_have_text(["Restart the connector", "Set errors.tolerance and 1 more…"])
+        self.activate(page, actions(page).last)
+        self.assert_accessible(page)
+        self.assertNotIn("errors.tolerance", self.config(self.PATH))
+        self.activate(page, button(page, "Apply the change"))
+        expect(page.locator("#dead-letters")).to_contain_text("4 dead letters are pending")
+        self.assert_hidden_from_an_operator()
+
+        self.activate(page, link(page, "Review the dead letters"))
+        letters = page.locator("#letters > form")
+        expect(fact(letters, "Table")).to_have_text(["public.orders"] * 4)
+        expect(fact(letters, "Cause").first).to_contain_text(re.compile("HTTP_SINK_RECORD_REJECTED.*422"))
+        self.activate(page, button(page, "Replay letter 0"))
+        expect(page.locator("#outcome")).to_contain_text(re.compile(r"failed\s+1 letter \(0\).*422"))
+        expect(letters).to_have_count(4)
+        self.assert_accessible(page)
+
+        self.receiver.respond = lambda _: 200
+        self.activate(page, button(page, "Replay letter 1"))
+        [replayed] = self.replays()
+        page.reload()
+        expect(page.locator("#outcome")).to_contain_text("1 letter was no longer pending")
+        self.activate(page, button(page, "Dismiss letter 2"))
+        expect(letters).to_have_count(2)
+
+        self.activate(page, button(page, "Replay all…"))
+        self.activate(page, button(page, "Replay 2 letters"))
+        expect(page.locator("#letters")).to_contain_text("No pending letters")
+        self.assertEqual((len(self.replays()), len(set(self.replays()))), (3, 3))
+        self.activate(page, link(page, "Show resolved letters too"))
+        self.activate(page, button(page, "Replay again letter 1"))
+        self.assertEqual(self.replays()[3:], [replayed])
+
+        self.receiver.respond = lambda _: rejection
+        shop.insert("bad 5")
+        expect(letters).to_have_count(5)
+        self.activate(page, button(page, "Dismiss all…"))
+        shop.insert("bad 6")
+        expect(page.locator("#letters h2")).to_have_text("2 pending")
+        self.activate(page, button(page, "Dismiss 1 letter"))
+        expect(page.locator("#letters h2")).to_have_text("1 pending")
+
+    def assert_hidden_from_an_operator(self):
+        page = self.open(f"connectors/{self.PATH}/attempts", user="operator")
+        expect(button(page, "Send a test request")).to_be_disabled()
+        self.assertNotIn("HTTP 422", page.content())
+        page.goto("dead-letters")
+        expect(button(page, "Replay or dismiss…")).to_be_disabled()
+        form = {"csrf": page.locator("body").get_attribute("data-csrf"), "ids": "0", "verb": "dismiss", "again": "1"}
+        path = f"dead-letters/{self.PATH}"
+        self.assertEqual([page.request.get(path).status, page.request.post(path, form=form).status], [403, 403])
