@@ -63,7 +63,7 @@ class Sources(RepairTest):
         self.assertEqual(page.request.post("connectors/skips/repair", form=form).status, 403)
 
         page, late = self.open("connectors/skips"), self.open("connectors/skips")
-        labels = [re.compile(r"Set producer\S+ to \d+…"), "Skip this row…", "Set errors.tolerance to all…"]
+        labels = ["Change producer.override.max.request.size…", "Skip this row…", "Set errors.tolerance to all…"]
         expect(actions(page)).to_have_text(labels)
         self.assert_words_are_whole(page)
         self.assert_accessible(page)
@@ -92,7 +92,28 @@ class Sources(RepairTest):
         self.wait_for_state("login", "failed")
         page = self.open("connectors/login")
         expect(actions(page).first).to_have_text("Edit database.password")
-        expect(actions(page).first).to_have_attribute("href", "/console/connectors/login/edit?focus=database.password")
+        self.activate(page, actions(page).first)
+        expect(page.locator("input[type=password]:focus")).to_have_attribute("name", re.compile(r"database\.password"))
+
+    def test_an_edit_of_the_offset_goes_through_its_plan(self):
+        shop = Shop("overtaken").capture(self.server)
+        self.server.shell("highwater connector stop overtaken")
+        wait_until("the slot is free", lambda: shop.slot("active") == "f")
+        shop.insert("left out")
+        end = shop.sql("SELECT end_lsn FROM pg_replication_slot_advance('overtaken', pg_current_wal_lsn())")
+        self.server.rest("PUT", "/connectors/overtaken/resume")
+        page = self.open("connectors/overtaken")
+        expect(actions(page)).to_have_text(["Plan to start over…", "Plan the move…"])
+
+        self.activate(page, actions(page).last)
+        expect(page.locator("#plan .lead")).to_contain_text(end)
+        expect(page.get_by_label("Reason")).to_have_value("left out")
+        page.get_by_label("Type the connector's name").fill("overtaken")
+        page.get_by_label("to accept the loss").fill(end)
+        self.activate(page, button(page, "Move the position"))
+        shop.insert("later")
+        self.wait_for_record("overtaken", "later")
+        self.assertNotIn('"note":"left out"', str(self.server.records("overtaken")))
 
     def test_a_table_name_adds_no_button_and_the_copied_sql_works(self):
         shop = Shop("named")
@@ -166,7 +187,7 @@ class Webhooks(RepairTest):
         self.assert_accessible(page)
 
         self.activate(page, link(page, "Status"))
-        expect(actions(page)).to_have_text(["Restart the connector", "Set errors.tolerance and 1 more…"])
+        expect(actions(page)).to_have_text(["Restart the connector", "Use a dead-letter topic…"])
         self.activate(page, actions(page).last)
         self.assert_accessible(page)
         self.assertNotIn("errors.tolerance", self.config(self.PATH))
@@ -179,7 +200,7 @@ class Webhooks(RepairTest):
         expect(fact(letters, "Table")).to_have_text(["public.orders"] * 4)
         expect(fact(letters, "Cause").first).to_contain_text(re.compile("HTTP_SINK_RECORD_REJECTED.*422"))
         self.activate(page, button(page, "Replay letter 0"))
-        expect(page.locator("#outcome")).to_contain_text(re.compile(r"failed\s+1 letter \(0\).*422"))
+        expect(page.locator("#outcome")).to_contain_text(re.compile(r"failed\s+1 letter \(id 0\).*422"))
         expect(letters).to_have_count(4)
         self.assert_accessible(page)
 

@@ -83,7 +83,7 @@ class FullLog(ConsoleTest):
         page = self.open(viewport=PHONE)
         self.assert_fits(page)
         expect(page.locator("#counts .pill")).to_have_text(["3 failed", "1 blocked", "1 paused", "195 idle"])
-        rows = page.locator("#connectors tbody th").all_inner_texts()
+        rows = page.locator("#connectors .step h4").all_text_contents()
         self.assertEqual((len(rows), rows[:4]), (200, [*failed, shop.name]))
         self.assertEqual(server.rest("GET", "/connectors/x-failed/status")["connector"]["state"], "RUNNING")
         for name in rows[:4]:
@@ -108,7 +108,7 @@ class FullLog(ConsoleTest):
 
         page.get_by_label("Name or state").fill("failed")
         button(page, "Filter").click()
-        expect(page.locator("#connectors tbody th")).to_have_text(failed)
+        expect(page.locator("#connectors .step h4")).to_have_text(failed)
 
 
 class Keyboard(ConsoleTest):

@@ -80,6 +80,11 @@ impl Action {
             Self::Restart => "Restart the connector".to_owned(),
             Self::Resume => "Resume the connector".to_owned(),
             Self::Patch { settings, .. } => match settings.as_slice() {
+                [.., last] if last.key == "errors.deadletterqueue.topic.name" => {
+                    "Use a dead-letter topic".to_owned()
+                }
+                // Before the ellipsis of a button, a number would look truncated.
+                [Setting { key, value }] if value.parse::<i64>().is_ok() => format!("Change {key}"),
                 [Setting { key, value }] => format!("Set {key} to {value}"),
                 [first, others @ ..] => format!("Set {} and {} more", first.key, others.len()),
                 [] => String::new(),
