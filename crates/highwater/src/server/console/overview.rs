@@ -18,6 +18,9 @@ use crate::server::overview::sees_whole_pipelines;
 /// content.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
+/// Number of connectors above which a rendering is costly enough to be shared for twice as long.
+const MANY_CONNECTORS: usize = 100;
+
 /// The rendered overview of the whole server, for each audience.
 #[derive(Default)]
 pub(crate) struct SharedOverview(Mutex<HashMap<Audience, Rendered>>);
@@ -42,7 +45,7 @@ impl Audience {
 
 #[derive(Clone)]
 struct Rendered {
-    at: Instant,
+    expires: Instant,
     html: Arc<str>,
 }
 
@@ -64,7 +67,8 @@ pub(super) async fn show(visit: Visit) -> Page {
         || visit.field("q").is_empty() && sees_server(&visit) && sees_whole_pipelines(&visit.pass);
     let was_shareable = may_share();
     let recent = shared.lock().get(&audience).filter(|_| was_shareable).cloned();
-    let content = match recent.filter(|recent| visit.is_refresh && recent.at.elapsed() < MAX_AGE) {
+    let content = match recent.filter(|recent| visit.is_refresh && Instant::now() < recent.expires)
+    {
         Some(recent) => recent.html,
         None => {
             let at = Instant::now();
@@ -92,7 +96,9 @@ pub(super) async fn show(visit: Visit) -> Page {
             };
             let html: Arc<str> = html.into();
             if is_shareable {
-                shared.lock().insert(audience, Rendered { at, html: Arc::clone(&html) });
+                let is_large = items(&data["connectors"]).len() > MANY_CONNECTORS;
+                let expires = at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
+                shared.lock().insert(audience, Rendered { expires, html: Arc::clone(&html) });
             }
             html
         }

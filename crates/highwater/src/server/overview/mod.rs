@@ -149,17 +149,20 @@ async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> 
     }
     let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
         || streams.iter().chain([&log]).any(|it| it["error"].is_object());
-    Json(json!({
+    let mut report = json!({
         "at": format!("{now:.0}"),
         "version": env!("CARGO_PKG_VERSION"),
         "blocked": is_blocked,
         "counts": counts,
-        "connectors": connectors.into_iter().map(|(_, entry)| entry).collect::<Value>(),
+        "connectors": null,
         "streams": streams,
         "pipelines": pipelines,
         "pipelines_complete": is_complete,
         "log": log,
-    }))
+    });
+    // `json!` would copy the largest part.
+    report["connectors"] = connectors.into_iter().map(|(_, entry)| entry).collect();
+    Json(report)
 }
 
 async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<String>) -> Response {
