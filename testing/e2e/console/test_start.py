@@ -25,7 +25,7 @@ def url(database, user=CAPTURE, password=CAPTURE_PASSWORD):
 def shop_with_cards(name):
     """Returns a shop that also has the table `customers`, whose column `card` must stay in the database."""
     shop = Shop(name)
-    shop.sql(f"""SET ROLE {CAPTURE}; CREATE TABLE customers (id int PRIMARY KEY, name text, card text);
+    shop.sql(f"""SET ROLE {CAPTURE}; CREATE TABLE customers (id int PRIMARY KEY, name text, card text NOT NULL);
         INSERT INTO customers VALUES (1, 'Ann', '{HIDDEN}')""")
     return shop
 
@@ -237,13 +237,15 @@ class GuidedStart(ConsoleTest):
             f"PGPASSWORD={CAPTURE_PASSWORD} HIGHWATER_TARGET_PASSWORD={TARGET_PASSWORD} {command}"
         )
         self.assertNotIn("replacing", output)
-        self.assertEqual(postgres().run("SELECT to_json(c) FROM customers c", "copy"), '{"id":1,"name":"Ann"}')
+        self.assertEqual(
+            postgres().run("SELECT to_json(c) FROM customers c", "copy"), '{"id":1,"name":"Ann","card":null}'
+        )
 
     def test_iceberg_tables_are_written_only_inside_the_allowed_paths(self):
         shop = shop_with_cards("laked")
         page = self.to_destination(shop, "Iceberg")
         result, lake = page.locator("#result"), self.server.files / "lake"
-        for folder, cause in [(self.server.folder / "outside", "worker.allowed_paths"), (lake, "cannot write")]:
+        for folder, cause in [(self.server.folder / "outside", "worker.allowed_paths"), (lake, "Not a directory")]:
             lake.touch()
             enter(page, "Iceberg location", f"iceberg:{folder}")
             press(page, "Create the pipeline")

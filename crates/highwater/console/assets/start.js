@@ -32,3 +32,8 @@ document.addEventListener("change", ({ target }) => {
   const columns = target instanceof Element ? target.closest(".picker details") : null;
   columns?.querySelector("[data-count]")?.replaceChildren(String(columns.querySelectorAll(":checked").length));
 });
+
+// A success and a command describe the choices that were checked, not the ones on the page now.
+document.addEventListener("input", () => {
+  for (const outdated of document.querySelectorAll("#result > .good, #command")) outdated.remove();
+});

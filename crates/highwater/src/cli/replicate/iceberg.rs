@@ -281,8 +281,7 @@ impl Pipeline<'_> {
     fn check_folders(&self) -> Result<(), CliError> {
         self.target.url.folders.iter().try_for_each(|folder| {
             let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder);
-            // The final dot makes the check fail for a file.
-            access(existing.join("."), Access::WRITE_OK).map_err(|error| {
+            access(existing, Access::WRITE_OK).map_err(|error| {
                 let what = format!("the server cannot write to {}: {error}", existing.display());
                 checks::rejected(&what, "choose a folder that the server's user may write to")
             })

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::output::items;
+use crate::output::{items, plain};
 
 /// Phrases of the commands, and the same instructions for the form.
-const PHRASES: [(&str, &str); 11] = [
+const PHRASES: [(&str, &str); 13] = [
     ("run this command again, with the password in PGPASSWORD or in the URL", ENTER_PASSWORD),
     ("run this command again, with the password in MYSQL_PWD or in the URL", ENTER_PASSWORD),
     ("run this command again, with the password in SQLCMDPASSWORD or in the URL", ENTER_PASSWORD),
@@ -14,7 +14,12 @@ const PHRASES: [(&str, &str); 11] = [
         "run this command again, with the password in HIGHWATER_TARGET_PASSWORD or in the URL",
         "enter the target's password, and check again",
     ),
+    (
+        "run this command again, with the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        "enter the access key ID and the secret access key, and check again",
+    ),
     ("run this command again", "check again"),
+    ("correct --exclude-columns, which takes TABLE.COLUMN", "correct the column's name"),
     ("add --name NAME", "choose another name"),
     ("use --name ", "use the name "),
     ("--name must", "the name must"),
@@ -41,6 +46,12 @@ pub(super) fn for_page(answer: Value, is_failure: bool) -> Value {
         json!({ "is_warning": warning.is_some(), "text": reworded(warning.unwrap_or(note)) })
     });
     answer["notes"] = notes.collect();
+    // The commands continue if locks or load delay the checks, but that is not a pass.
+    let is_busy = |note: &Value| plain(&note["text"]).starts_with("the source is busy");
+    answer["is_unconfirmed"] = items(&answer["notes"]).iter().any(is_busy).into();
+    for finding in answer["findings"].as_array_mut().into_iter().flatten() {
+        finding["do"] = reworded(&plain(&finding["do"])).into();
+    }
     if is_failure {
         let text = |name: &str| answer[name].as_str().unwrap_or_default();
         let (remedy, sql) = text("do").split_once("\n\n").unwrap_or((text("do"), ""));
@@ -62,6 +73,13 @@ pub(super) fn for_page(answer: Value, is_failure: bool) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checks_that_timed_out_are_not_a_pass() {
+        let notes = ["warning  the source is busy; the connector checks it when it starts"];
+        assert_eq!(for_page(json!({ "notes": notes }), false)["is_unconfirmed"], true);
+        assert_eq!(for_page(json!({}), false)["is_unconfirmed"], false);
+    }
 
     #[test]
     fn the_sql_of_a_remedy_is_separated_from_its_sentence() {
