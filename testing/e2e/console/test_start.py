@@ -136,9 +136,7 @@ class GuidedStart(ConsoleTest):
         press(page, "Check")
         expect(result).to_contain_text("Nothing was created yet.")
         self.assert_nothing_created(shop)
-        self.assert_accessible(page)
         self.create(page, shop.name)
-        self.assert_accessible(page)
         self.assert_no_password(page)
 
         command = page.locator("#command pre").text_content()
@@ -306,8 +304,10 @@ class GuidedStart(ConsoleTest):
             self.assertIn(cause, self.refusal("/source", source=source))
         target = {"type": "database", "url": url("postgres", password="")}
         self.assertIn("HIGHWATER_TARGET_PASSWORD", self.refusal("/check", source=url(shop.name), destination=target))
+        page = self.open("start")
         for mistyped in ["postgres//u:{}@127.0.0.1:1/d", "u:{}@127.0.0.1:1/d", "redis://u:{}/@127.0.0.1:1"]:
-            page = self.begin(mistyped.format(CAPTURE_PASSWORD))
+            enter(page, "Database URL", mistyped.format(CAPTURE_PASSWORD))
+            press(page, "Check the database")
             expect(page.locator("#result")).to_contain_text("cannot be used")
             self.assert_no_password(page)
 

@@ -126,11 +126,10 @@ fn plan_of(
 /// choice of tables may pass.
 async fn inspect(api: &Api, invocation: &mut Invocation) -> Result<(), CliError> {
     let checked = capture::checked_config(api, &mut plan(invocation)?, None).await.map(drop);
-    // A second failed login would bring the account closer to being locked.
+    // Without a session there is no list, and a second failed login could lock the account.
     let stops = |error: &CliError| {
-        error.code.contains("LOGIN")
-            || error.code == "CONFIG_INVALID"
-            || error.what.contains("ORA-01017")
+        ["LOGIN", "CONNECTION", "CONFIG_INVALID"].iter().any(|code| error.code.contains(code))
+            || ["ORA-01017", "cannot log in as"].iter().any(|text| error.what.contains(text))
     };
     if checked.as_ref().is_err_and(stops) {
         return checked;
