@@ -7,11 +7,11 @@ from testing.e2e.console.instance import ADMIN, PASSWORD
 from testing.support.postgres import CAPTURE_PASSWORD
 from testing.support.waiting import wait_until
 
-TABS = ["status", "tables", "position", "configuration", "history"]
+TABS = ["status", "tables", "position", "configuration", "history", "edit", "delete"]
 PAGES = [".", "topics", "streams", "dead-letters", "doctor?run=true", *(f"connectors/secured/{it}" for it in TABS)]
 FORM = {"table": "public.orders", "to": "snapshot", "hash": "0" * 16, "reason": "none", "confirm": "secured"}
 REFRESH = {"Highwater-Refresh": "true"}
-ACTIONS = ["pause", "resume", "restart", "snapshot", "plan", "apply"]
+ACTIONS = ["pause", "resume", "restart", "snapshot", "plan", "apply", "stop", "edit", "delete"]
 
 
 def token(page):

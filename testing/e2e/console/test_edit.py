@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import tempfile
 from pathlib import Path
 
@@ -108,7 +109,7 @@ worker.connectors_interval_ms = 100"""
         preview(page, {})
         expect(page.locator("#unchanged")).to_be_visible()
         self.assertNotRegex(page.content(), "in-the-url|a-literal-secret|from-a-file")
-        page.get_by_label("Remove http.headers.X-Old as this setting").check()
+        page.get_by_label(re.compile("Remove.*http.headers.X-Old")).check()
         page.get_by_text("Add a setting by its key").press("Enter")
         preview(page, {"Key 1": "http.headers.X-New", "Value 1": "a-new-secret"})
         expect(page.locator(".difference strong")).to_have_text(["http.headers.X-New", "http.headers.X-Old"])
@@ -123,7 +124,8 @@ worker.connectors_interval_ms = 100"""
         page.goto(f"connectors/{path}/edit")
         preview(page, {"http.url": before["http.url"].replace("/first", "/second")})
         expect(page.locator("#problems")).to_contain_text("its stored password is not reused")
-        preview(page, {"New password in http.url": "p@ss/%41"})
+        preview(page, {"New password in http.url": "p@ss/%41", "transforms": "a, b"})
+        expect(page.locator("#transforms")).to_be_visible()
         expect(page.locator("#checks")).to_contain_text("The stored secrets would go to a new address")
         fields = {it: page.locator(f"#preview [name={it}]").input_value() for it in ("csrf", "draft")}
         page.request.post(f"connectors/{path}/edit", form=fields | {"action": "save"})

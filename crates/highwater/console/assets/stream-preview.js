@@ -48,6 +48,7 @@ function follow(form, preview) {
     isLoading = false;
     if (submitted !== edits) return update();
     preview.replaceChildren(...content(page));
+    document.getElementById("changes")?.replaceChildren(...(page?.getElementById("changes")?.childNodes ?? []));
     preview.ariaBusy = "false";
     document.getElementById("announcer")?.replaceChildren(document.getElementById("outcome")?.textContent ?? "");
   }

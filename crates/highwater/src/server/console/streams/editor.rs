@@ -96,7 +96,7 @@ impl Editor<'_> {
         if self.version != current {
             self.version = current;
             let what = format!("stream {name} has changed since this form was opened");
-            let remedy = "compare your changes with the present values in the preview, and save again to replace them";
+            let remedy = "compare your changes with the present values at the end of the form, and save again to replace them";
             return Err(visit.fail(StatusCode::CONFLICT, "CONFIG_CHANGED", &what, remedy));
         }
         let patch = form::patch(&self.stored, &config);
