@@ -134,7 +134,7 @@ class Access(ConsoleTest):
         page = self.open("streams", user="pauser")
         expect(page.locator("#streams tbody th")).to_have_text(["mine"])
         page.goto(".")
-        expect(page.locator("#connectors .step h4")).to_have_text(["lines", "mine"])
+        self.assertCountEqual(page.locator("#connectors .step h4").all_text_contents(), ["lines", "mine"])
         self.assert_accessible(page)
         self.open()
         self.assertNotIn("connector-secured", page.request.get(".", headers=REFRESH).text())

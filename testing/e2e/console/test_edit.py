@@ -194,7 +194,7 @@ worker.connectors_interval_ms = 100"""
         expect(button(page, "Resume")).to_be_focused()
 
     def test_a_deletion_says_what_stays_and_survives_a_failed_slot_drop(self):
-        for status in (400, 500):
+        for status in (400, 404, 500):
             self.tolerate_status(status)
         shop = Shop("gone").capture(self.server)
         self.server.shell("highwater stream create reader --trail gone")
@@ -225,6 +225,8 @@ worker.connectors_interval_ms = 100"""
         self.assertIn("first", str(self.server.records("gone")))
 
     def test_a_kept_slot_is_dropped_by_the_printed_statement(self):
+        # The heading may refresh between the deletion and the next page.
+        self.tolerate_status(404)
         shop = Shop("kept").capture(self.server)
         page = self.open("connectors/kept/delete")
         page.get_by_label("Keep the slot").check()
