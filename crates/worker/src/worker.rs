@@ -46,7 +46,7 @@ pub enum WorkerError {
 /// A running worker. Cheap to clone; clones are the same worker.
 #[derive(Clone)]
 pub struct Worker {
-    herder: Arc<Herder>,
+    pub(crate) herder: Arc<Herder>,
     /// The task that applies the folder of connector files.
     reconciler: Arc<Mutex<Option<Reconciler>>>,
 }

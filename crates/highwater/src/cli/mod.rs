@@ -12,6 +12,7 @@ mod dead_letters;
 mod doctor;
 mod endpoint;
 mod explain;
+mod history;
 mod lake;
 mod offset_moves;
 mod offsets;
@@ -49,6 +50,7 @@ pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
         }
         Command::Offsets { command } => offsets::run(cli, command).await,
         Command::Snapshot(asked) => snapshot::run(cli, asked).await,
+        Command::History(arguments) => history::run(cli, arguments).await,
         Command::Stream { command } => stream::run(cli, command).await,
         Command::Webhook { command } => webhook::run(cli, command).await,
         Command::DeadLetters { command } => dead_letters::run(cli, command).await,

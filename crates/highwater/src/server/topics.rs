@@ -8,19 +8,21 @@ use std::time::{Duration, Instant};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session};
+use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
 use highwater_connector::TableDescription;
 use highwater_kafka::{Bootstrap, ErrorCode, OffsetSpec, ReadRecord};
 use highwater_worker::Worker;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::sync::Semaphore;
 
 use super::http::row_data::Verbatim;
 use super::overview::connector_not_found;
+use super::row_history;
 use crate::error::{CliError, Exit, http_error};
 use crate::kafka::Cluster;
 use crate::record_text;
@@ -34,6 +36,9 @@ const MAX_BYTES: usize = 1 << 20;
 /// Bytes that each record header counts against the response size limit, in addition to its name
 /// and value. This covers the JSON syntax, so that empty headers also count.
 const HEADER_OVERHEAD: usize = 24;
+
+/// Maximum size of a record key that a response repeats as the key of a row.
+const MAX_ROW_KEY_BYTES: usize = 1 << 10;
 
 const FETCH_BYTES: u32 = 1 << 20;
 
@@ -59,7 +64,7 @@ pub(crate) fn router(bootstrap: &Bootstrap, worker: Worker) -> Router {
         .with_state(Arc::new(Topics { cluster: Cluster::new(bootstrap), worker, searches }))
 }
 
-fn failed(error: impl Into<CliError>) -> Response {
+pub(super) fn failed(error: impl Into<CliError>) -> Response {
     let error = error.into();
     let status = match error.exit {
         Exit::Usage | Exit::Refused => StatusCode::BAD_REQUEST,
@@ -216,6 +221,7 @@ async fn filled_partitions(cluster: &Cluster, topic: &str) -> Vec<i32> {
 
 /// Returns the record's JSON, with at most `budget` bytes of its headers, key and value.
 fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: usize) -> Value {
+    let row = row_of(topic, &record);
     let mut omitted = 0;
     record.headers.retain(|(name, value)| {
         let left = budget.checked_sub(name.len() + HEADER_OVERHEAD);
@@ -233,27 +239,60 @@ fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: us
     if omitted > 0 {
         object["omitted_bytes"] = omitted.to_string().into();
     }
+    if let Some(row) = row {
+        object["row"] = row;
+    }
     object
 }
 
-/// Lists the tables that the connector has described in its schema topic.
-async fn tables(State(topics): State<Arc<Topics>>, Path(name): Path<String>) -> Response {
-    let Some(connector) = topics.worker.summary(&name) else { return connector_not_found(&name) };
-    let tables = match &connector.schema_topic {
-        Some(topic) => newest_descriptions(&topics.cluster, topic).await.map(Some),
-        None => Ok(None),
-    };
-    tables.map(|tables| Json(json!({ "tables": tables }))).map_err(failed).into_response()
+/// Returns the table and key of the row that a source's change record is about.
+fn row_of(topic: &str, record: &ReadRecord) -> Option<Value> {
+    let key = record.key.as_deref().filter(|key| key.len() <= MAX_ROW_KEY_BYTES)?;
+    let event =
+        ChangeEvent::decode(record.offset, Some(key), record.value.as_deref(), &record.headers);
+    // A copy of the record in another topic, such as a dead letter, has no history there.
+    let event = event.ok().filter(|it| it.server().is_some_and(|name| topic.starts_with(name)))?;
+    let columns = Image::parse(key_columns(key)?)?.0.into_iter();
+    let key: Map<_, _> =
+        columns.map(|(name, json)| (name.into(), row_history::cell(json))).collect();
+    Some(json!({ "table": event.qualified_table()?, "key": key }))
 }
 
-/// Returns a summary of each table's newest schema record in a connector's schema topic. Omits
-/// dropped tables and the old names of renamed tables.
-async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value>, CliError> {
+#[derive(Deserialize)]
+struct TableChoice {
+    /// The table whose topic is wanted, if each table has its own.
+    table: Option<String>,
+}
+
+/// Lists the tables that the connector has described in its schema topic, and names the topic with
+/// their changes.
+async fn tables(
+    State(topics): State<Arc<Topics>>,
+    Path(name): Path<String>,
+    choice: Result<Query<TableChoice>, QueryRejection>,
+) -> Result<Json<Value>, Response> {
+    let connector = topics.worker.summary(&name).ok_or_else(|| connector_not_found(&name))?;
+    let Some(schema_topic) = &connector.schema_topic else {
+        return Ok(Json(json!({ "tables": null })));
+    };
+    let all = row_history::descriptions(&topics.cluster, schema_topic).await.map_err(failed)?;
+    let wanted = choice.ok().and_then(|Query(choice)| choice.table);
+    let topic = match topics.worker.record_layout(&name) {
+        Some(layout) => {
+            let topic = row_history::topic_of(&topics.cluster, &layout, &all, wanted.as_deref());
+            topic.await.map_err(failed)?
+        }
+        None => None,
+    };
+    Ok(Json(json!({ "tables": newest_descriptions(all), "topic": topic })))
+}
+
+/// Returns a summary of each table's newest description. Omits dropped tables and the old names of
+/// renamed tables.
+fn newest_descriptions(all: Vec<TableDescription>) -> Vec<Value> {
     let mut tables = BTreeMap::<String, TableDescription>::new();
     let mut names_by_id = BTreeMap::<String, String>::new();
-    let mut add = |record: ReadRecord| {
-        let value = record.value.unwrap_or_default();
-        let Ok(table) = serde_json::from_slice::<TableDescription>(&value) else { return };
+    for table in all {
         // Another table may have taken the former name already.
         if let Some(id) = &table.identity.id
             && let Some(former) = names_by_id.insert(id.clone(), table.table.clone())
@@ -264,10 +303,6 @@ async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value
         if !table.identity.is_dropped {
             tables.insert(table.table.clone(), table);
         }
-    };
-    // A connector that has never started has no schema topic.
-    if cluster.admin.describe_topic(topic).await?.is_some() {
-        cluster.reader.read_all(topic, 0, &mut add).await?;
     }
     let entry = |table: &TableDescription| {
         let key: Vec<_> = table.key_columns().collect();
@@ -280,5 +315,5 @@ async fn newest_descriptions(cluster: &Cluster, topic: &str) -> Result<Vec<Value
             "hidden_columns": hidden,
         })
     };
-    Ok(tables.values().map(entry).collect())
+    tables.values().map(entry).collect()
 }

@@ -4,6 +4,7 @@
 pub(crate) mod capture;
 pub(crate) mod cutover;
 pub(crate) mod delivery;
+pub(crate) mod history;
 mod login;
 mod offsets;
 pub(crate) mod oracle;
@@ -23,6 +24,7 @@ use crate::settings::ServerFlags;
 use capture::CaptureArguments;
 use cutover::CutoverArguments;
 use delivery::{DeadLettersCommand, WebhookCommand};
+use history::HistoryArguments;
 use login::LoginArguments;
 pub(crate) use offsets::OffsetsCommand;
 use oracle::OracleCommand;
@@ -141,6 +143,11 @@ pub(crate) enum Command {
     ///
     /// Without a table, shows the progress of the connector's snapshots.
     Snapshot(SnapshotArguments),
+    /// Show each change of one row, with its time, its transaction and the columns that differ.
+    ///
+    /// Searches the retained records from the oldest to the newest, and says which range it searched. Needs
+    /// the permission to read the topic. Ctrl-C prints what was found so far, with exit code 1.
+    History(HistoryArguments),
     /// Manage data streams, or follow one.
     Stream {
         #[command(subcommand)]

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde_json::{Value, json};
 
+use super::row_history;
 use super::visit::{Page, Visit};
 use crate::error_pages;
 use crate::output::segment;
@@ -23,6 +24,9 @@ pub(super) async fn topic(visit: Visit) -> Page {
     let given = given.into_iter().filter(|(_, value)| !value.is_empty());
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
     let mut data = visit.get(&records_path(visit.param("name"), &query)).await?;
+    for record in data["records"].as_array_mut().into_iter().flatten() {
+        record["history"] = row_history::link(visit.param("name"), &record["row"]).into();
+    }
     data["query"] = visit.fields.clone().into();
     Ok(visit.page("topic.html", &data))
 }
