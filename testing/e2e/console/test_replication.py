@@ -126,12 +126,13 @@ class Replications(TargetTest):
         self.verify(page)
         expect(page.locator("#verdict")).to_have_text("All 2 tables were equal in the source and the target.")
         expect(fact(page.locator("#verify"), "Ended")).to_contain_text("UTC")
+        expect(page.locator("#compared")).to_contain_text("Not compared: secret")
 
         in_copy(f"UPDATE orders SET note = 'wrong'; DELETE FROM {ODD_SQL} WHERE name <> 'y'")
         self.verify(page, "Verify again")
         expect(page.locator("#verdict")).to_have_text("Differences were found in 2 of 2 tables.")
         expect(page.locator(".difference tbody tr")).to_have_text([r"name=<b>x</b> missing", "id=1 differs in note"])
-        self.assertNotIn("hidden<", page.content())
+        expect(table_row(page, "public.orders")).to_contain_text("It differed in the last comparison.")
         self.assert_accessible(page)
         for table in (f"public.{ODD_SQL}", "public.orders"):
             press(page, f"Copy again : {table}")
@@ -140,7 +141,7 @@ class Replications(TargetTest):
         expect(page.locator("#verify .pill")).to_have_text(["equal"] * 3)
 
         page.goto("connectors/checked/tables")
-        history = link(page, f"History of a row of public.{ODD_SQL}")
+        history = link(page, f"public.{ODD_SQL}")
         table = quote(f"public.{ODD_SQL}", safe="")
         expect(history).to_have_attribute("href", f"/console/row-history?connector=checked&table={table}")
 

@@ -49,6 +49,7 @@ struct Job {
     source: String,
     /// The sink's masked settings at the start.
     settings: BTreeMap<String, String>,
+    recheck_seconds: Option<u64>,
     started_at: Timestamp,
     cancellation: Notify,
     status: Mutex<JobStatus>,
@@ -75,11 +76,12 @@ impl Observer for &Job {
 }
 
 impl Job {
-    fn new(source: &str, settings: BTreeMap<String, String>) -> Self {
+    fn new(source: &str, settings: BTreeMap<String, String>, recheck_seconds: Option<u64>) -> Self {
         let (cancellation, status) = Default::default();
         Self {
             source: source.to_owned(),
             settings,
+            recheck_seconds,
             started_at: Timestamp::now(),
             cancellation,
             status,
@@ -113,6 +115,7 @@ impl Job {
         };
         report["equal"] = (report["state"] == "equal").into();
         report["source"] = self.source.as_str().into();
+        report["recheck_seconds"] = self.recheck_seconds.into();
         report["started_at"] = format!("{:.0}", self.started_at).into();
         report["finished_at"] = status.finished_at.map(|time| format!("{time:.0}")).into();
         report["warnings"] = json!(status.warnings);
@@ -211,11 +214,12 @@ async fn start(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Response, Response> {
-    let recheck = Options::parse(&body).map_err(refusal)?.recheck_seconds.map(Duration::from_secs);
+    let Options { recheck_seconds } = Options::parse(&body).map_err(refusal)?;
+    let recheck = recheck_seconds.map(Duration::from_secs);
     let host = caller.host.clone();
     let inputs = inputs(&host.worker, &name).await.map_err(refusal)?;
     let replication = Replication::of(&name, &inputs).map_err(refusal)?;
-    let job = Arc::new(Job::new(&replication.source, inputs.settings.shown));
+    let job = Arc::new(Job::new(&replication.source, inputs.settings.shown, recheck_seconds));
     jobs.add(&name, &job, |sink| host.worker.summary(sink).is_some()).map_err(|what| {
         http_error(StatusCode::CONFLICT, BUSY, &what, "wait for that comparison, or cancel it")
     })?;
@@ -253,7 +257,7 @@ mod tests {
     use super::*;
 
     fn job() -> Arc<Job> {
-        Arc::new(Job::new("shop", BTreeMap::new()))
+        Arc::new(Job::new("shop", BTreeMap::new(), None))
     }
 
     #[test]

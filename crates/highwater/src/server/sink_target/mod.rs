@@ -147,7 +147,10 @@ impl Targets {
         let replication = self.replication(sink, inputs, source, trail).await;
         entry["tables"] = json!(tables::replicated(inputs, feed, replication.as_ref().ok()));
         match replication {
-            Ok(replication) => entry["snapshot_requested"] = replication.has_request().into(),
+            Ok(Replication { position, unconfirmed, .. }) => {
+                entry["snapshot_requested"] = position.captured.has_pending_signals.into();
+                entry["backlog_partial"] = unconfirmed.doubt.is_some().into();
+            }
             Err(error) => entry["error"] = json!(error),
         }
         entry

@@ -144,11 +144,6 @@ impl Subject<'_> {
 }
 
 impl Replication {
-    /// Returns true if the source has not picked up a request for a snapshot yet.
-    pub(super) const fn has_request(&self) -> bool {
-        self.position.captured.has_pending_signals
-    }
-
     /// Returns the progress of each subject.
     pub(super) fn progress(&self, subjects: &[Subject<'_>]) -> Vec<Progress> {
         let snapshots = by_table(items(&self.position.snapshots["tables"]).iter());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_cdc::baseline::ReadState;
 use highwater_cdc::rules::{Lineage, Rules};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{TableDescription, name_parts};
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::names::{Naming, SourceKind, target_settings};
 use super::progress::{Progress, Replication, State, Subject};
+use crate::output::items;
 
 /// A source table, its name in the target and its state.
 #[derive(Serialize)]
@@ -57,8 +59,13 @@ pub(super) fn replicated(
 ) -> Vec<Table> {
     let (described, naming) = (described(feed), naming(inputs, feed));
     let captured = replication.and_then(|known| known.position.captured.tables.as_ref());
-    let names: BTreeSet<_> =
-        described.keys().chain(captured.into_iter().flat_map(BTreeMap::keys)).collect();
+    let captured = captured.into_iter().flatten();
+    // A partitioned table would look left out until one of its partitions is described.
+    let is_starting = captured
+        .clone()
+        .any(|(table, read)| *read == ReadState::Snapshot && !described.contains_key(table));
+    let others = described.keys().filter(|_| !is_starting);
+    let names: BTreeSet<_> = captured.map(|(table, _)| table).chain(others).collect();
     let copy_of = |table: &str| naming.of(table, naming.trail?).filter(|_| !inputs.reroutes);
     let subjects: Vec<_> =
         names.into_iter().map(|table| Subject { table, copy: copy_of(table) }).collect();
@@ -113,7 +120,7 @@ fn table_rules(rules: &Value) -> Rules {
         let is_exclusion = rule["action"] == "exclude";
         let filter = rule.get_mut("filter")?.as_object_mut()?;
         let operations = filter.remove("operationTypes").unwrap_or_default();
-        let operations = crate::output::items(&operations);
+        let operations = items(&operations);
         if is_exclusion && !operations.is_empty() && operations.iter().all(|it| it != "DML") {
             return None;
         }
@@ -122,7 +129,7 @@ fn table_rules(rules: &Value) -> Rules {
         }
         Some(rule)
     };
-    let rules = crate::output::items(rules).iter().filter_map(widened).collect();
+    let rules = items(rules).iter().filter_map(widened).collect();
     // The sink has validated the list, so only an empty one is rejected.
     Rules::from_json(&rules).unwrap_or_default()
 }
