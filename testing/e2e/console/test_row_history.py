@@ -341,7 +341,6 @@ class Page(HistoryTest):
         expect(headings).to_have_text(["Key change", "Delete"])
 
         page.goto("topics/paged?q=😀")
-        page.locator(".record summary").click()
         link(page, "History of this row").press("Enter")
         expect(headings).to_have_text(["Insert"])
         expect(page.get_by_label("code text")).to_have_value(ODD_TEXT)

@@ -223,6 +223,7 @@ impl KeyDefinition {
             let typed = typed.ok_or_else(|| invalid(format!("{name} has no value; {known}")))?;
             let normal = column.key_type.normal(typed).ok_or_else(|| {
                 invalid(format!("{name} is {typed:?}, but must be {}", column.key_type.expected()))
+                    .remedy("correct the value")
             })?;
             Ok(KeyPart { column: column.clone(), typed: typed.to_owned(), normal })
         };
