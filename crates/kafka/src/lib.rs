@@ -59,6 +59,7 @@ pub use error::KafkaError;
 pub use group::member::{Assigned, GroupEvent, GroupMember, GroupProtocol, Member, MemberSettings};
 pub use group::membership::Identity;
 pub use group::offsets::{Commit, GroupOffsets};
+pub use highwater_protocol::records::Compression;
 pub use highwater_protocol::{ErrorCode, TopicPartition};
 pub use network::counters::describe_metrics;
 pub use network::lease::Lease;

@@ -28,7 +28,7 @@ LINES = 50
 # Settings of Kafka's clients that are taken, on the source and on the sink: honoured ones, and those without effect.
 OF_PRODUCER = {"producer.override.linger.ms": "20", "producer.override.compression.type": "lz4", "producer.override.acks": "all"}
 OF_CONSUMER = {"consumer.override.max.poll.records": "20", "consumer.override.fetch.min.bytes": "10"}
-WITHOUT_EFFECT = ("producer.override.compression.type", "consumer.override.fetch.min.bytes")
+WITHOUT_EFFECT = ("consumer.override.fetch.min.bytes",)
 # Connectors with a key that is refused: the key, its value, and what is said of it.
 REFUSED = {
     "misspelt": ("bacth.size", "7", "is not known; did you mean batch.size?"),

@@ -72,7 +72,8 @@ impl Accumulator {
             bytes: settings.max_in_flight_bytes,
         };
         let batch = BATCH_BYTES.min(settings.max_request_bytes);
-        let shared = Arc::new(SharedState::new(bounds, batch, settings.lease.clone()));
+        let shared =
+            Arc::new(SharedState::new(bounds, batch, settings.compression, settings.lease.clone()));
         let sender = Sender::new(
             Arc::clone(&shared),
             Arc::clone(&cluster),

@@ -50,6 +50,9 @@ const HEAVY_BYTES: usize = 32 << 10;
 /// Time for which the last batch's size is used to predict the next one's.
 const RECENT: Duration = Duration::from_millis(100);
 
+/// The zstd level. Change records repeat so much that higher levels save little.
+const ZSTD_LEVEL: i32 = 1;
+
 /// The producer id and epoch assigned by the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Producer {
@@ -61,9 +64,20 @@ pub(crate) struct Producer {
 
 impl Producer {
     /// Finishes a batch with this producer's id and epoch and the given sequence number.
-    fn seal(self, batch: BatchBuilder, sequence: i32) -> Result<Bytes, BatchError> {
+    fn seal(
+        self,
+        batch: BatchBuilder,
+        sequence: i32,
+        codec: Compression,
+    ) -> Result<Bytes, BatchError> {
         let batch = batch.producer(self.id, self.epoch, sequence);
-        if self.transactional { batch.transactional() } else { batch }.build()
+        let batch = if self.transactional { batch.transactional() } else { batch };
+        // A codec can enlarge a record beyond a limit, and a single record cannot be split.
+        let plain =
+            (codec != Compression::None && batch.record_count() == 1).then(|| batch.clone());
+        let level = (codec == Compression::Zstd).then_some(ZSTD_LEVEL);
+        let bytes = batch.compression(codec, level).build()?;
+        plain.filter(|plain| plain.size() <= bytes.len()).map_or(Ok(bytes), BatchBuilder::build)
     }
 }
 
@@ -91,6 +105,8 @@ struct Filling {
 struct Sealed {
     sequence: i32,
     bytes: Bytes,
+    /// The batch's size before compression.
+    size: usize,
     runs: Vec<Run>,
     /// Whether the batch is in flight or already stored.
     sent: bool,
@@ -102,9 +118,10 @@ struct Sealed {
 pub(super) struct BatchQueue {
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
-    /// Maximum batch size in bytes, unless a single record is larger.
+    /// Maximum batch size in bytes before compression, unless a single record is larger.
     limit: usize,
-    /// The size of the last batch that was sent.
+    compression: Compression,
+    /// The size before compression of the last batch that was sent.
     last_size: usize,
     filling: VecDeque<Filling>,
     sealed: VecDeque<Sealed>,
@@ -136,6 +153,7 @@ impl BatchQueue {
             topic,
             partition,
             limit,
+            compression: Compression::None,
             last_size: 0,
             filling: VecDeque::new(),
             sealed: VecDeque::new(),
@@ -149,6 +167,11 @@ impl BatchQueue {
             takes_offsets: false,
             trouble: None,
         }
+    }
+
+    /// Makes the queue compress its batches.
+    pub(super) fn compressing(self, compression: Compression) -> Self {
+        Self { compression, ..self }
     }
 
     /// Appends a record. Returns true if this started a new batch, so the sender must be woken.
@@ -253,9 +276,9 @@ impl BatchQueue {
             && let Some(filling) = self.filling.pop_front()
         {
             self.hurried &= !self.filling.is_empty();
-            let batch = filling.seal(producer, self.sequence)?;
+            let batch = filling.seal(producer, self.sequence, self.compression)?;
             self.sequence = after(self.sequence, batch.records());
-            self.last_size = batch.bytes.len();
+            self.last_size = batch.size;
             self.sealed.push_back(batch);
         }
         let Some(batch) = self.sealed.iter_mut().find(|batch| !batch.sent) else { return Ok(None) };
@@ -306,7 +329,7 @@ impl BatchQueue {
             return Ok(false);
         };
         let halves = batch.halves()?;
-        self.limit = self.limit.min(batch.bytes.len() / 2);
+        self.limit = self.limit.min(batch.size / 2);
         self.sealed.remove(at);
         for half in halves.into_iter().rev() {
             self.sealed.insert(at, half);
@@ -365,9 +388,15 @@ impl Filling {
         }
     }
 
-    fn seal(self, producer: Producer, sequence: i32) -> Result<Sealed, BatchError> {
-        let bytes = producer.seal(self.builder, sequence)?;
-        Ok(Sealed { sequence, bytes, runs: self.runs, sent: false, stored: false })
+    fn seal(
+        self,
+        producer: Producer,
+        sequence: i32,
+        codec: Compression,
+    ) -> Result<Sealed, BatchError> {
+        let size = self.builder.size();
+        let bytes = producer.seal(self.builder, sequence, codec)?;
+        Ok(Sealed { sequence, bytes, size, runs: self.runs, sent: false, stored: false })
     }
 }
 
@@ -384,12 +413,13 @@ impl Sealed {
             transactional: batch.header.is_transactional(),
         };
         let records = batch.records(DECOMPRESSED_MAX)?.collect::<Result<Vec<_>, _>>()?;
+        let codec = batch.header.compression()?;
         let (first, second) = records.split_at(records.len() / 2);
         let behind = after(self.sequence, first.len() as u64);
         let [before, rest] = split(&self.runs, first.len() as u64);
         Ok([
-            Self::anew(first, before, producer, self.sequence)?,
-            Self::anew(second, rest, producer, behind)?,
+            Self::anew(first, before, producer, self.sequence, codec)?,
+            Self::anew(second, rest, producer, behind, codec)?,
         ])
     }
 
@@ -399,13 +429,15 @@ impl Sealed {
         runs: Vec<Run>,
         producer: Producer,
         sequence: i32,
+        codec: Compression,
     ) -> Result<Self, BatchError> {
         let mut builder = BatchBuilder::new(Compression::None);
         for Record { timestamp, key, value, headers, .. } in records {
             builder.push(*timestamp, key.as_deref(), value.as_deref(), headers);
         }
-        let bytes = producer.seal(builder, sequence)?;
-        Ok(Self { sequence, bytes, runs, sent: true, stored: false })
+        let size = builder.size();
+        let bytes = producer.seal(builder, sequence, codec)?;
+        Ok(Self { sequence, bytes, size, runs, sent: true, stored: false })
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{Bootstrap, KafkaError, Lease};
 use async_trait::async_trait;
 use at_least_once::AtLeastOnce;
 use bytes::Bytes;
+use highwater_protocol::records::Compression;
 use transactional::Transactional;
 
 /// One record to write.
@@ -90,6 +91,8 @@ pub struct WriterSettings {
     /// Maximum size of a Produce request, in bytes. The broker separately enforces each topic's own
     /// size limit.
     pub max_request_bytes: usize,
+    /// The codec for data records. Offset records are never compressed.
+    pub compression: Compression,
     /// Enables transactions. If `None`, delivery is at least once.
     pub transactions: Option<TransactionSettings>,
     /// Ties the writer to a group member's assignment. Once the lease on that assignment ends, the
@@ -107,6 +110,7 @@ impl WriterSettings {
             delivery_timeout: Duration::from_secs(120),
             linger: Duration::from_millis(5),
             max_request_bytes: 10 << 20,
+            compression: Compression::None,
             transactions: None,
             lease: None,
         }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use highwater_protocol::records::Compression;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -33,6 +34,7 @@ pub(super) struct State {
     /// consecutive records usually go to the same partition.
     last: usize,
     batch_limit: usize,
+    compression: Compression,
     /// The producer id and epoch; `None` until the cluster assigns them.
     pub(super) producer: Option<Producer>,
     /// The latest retriable error that concerns no single queue, such as a failed InitProducerId.
@@ -94,17 +96,20 @@ impl State {
         now: Instant,
     ) -> Option<(u64, bool)> {
         let sequence = self.ack_order(book).enter(&record.topic, record.size(), now)?;
-        let at = self.queue_of(&record.topic, partition);
+        // Connectors share the offsets topic, so one connector's setting does not apply to it.
+        let codec = if book == RecordClass::Records { self.compression } else { Compression::None };
+        let at = self.queue_of(&record.topic, partition, codec);
         let queue = self.queues.get_mut(at)?;
         Some((sequence, queue.push(record, book, sequence, now)))
     }
 
-    fn queue_of(&mut self, topic: &Arc<str>, partition: i32) -> usize {
+    fn queue_of(&mut self, topic: &Arc<str>, partition: i32, codec: Compression) -> usize {
         let is_last = |last: &BatchQueue| last.partition == partition && last.topic == *topic;
         if !self.queues.get(self.last).is_some_and(is_last) {
             let Self { queues, places, batch_limit, .. } = self;
             self.last = *places.entry((Arc::clone(topic), partition)).or_insert_with(|| {
-                queues.push(BatchQueue::new(Arc::clone(topic), partition, *batch_limit));
+                let queue = BatchQueue::new(Arc::clone(topic), partition, *batch_limit);
+                queues.push(queue.compressing(codec));
                 queues.len() - 1
             });
         }
@@ -164,7 +169,12 @@ pub(super) struct SharedState {
 }
 
 impl SharedState {
-    pub(super) fn new(bounds: InFlightLimits, batch_limit: usize, lease: Option<Lease>) -> Self {
+    pub(super) fn new(
+        bounds: InFlightLimits,
+        batch_limit: usize,
+        compression: Compression,
+        lease: Option<Lease>,
+    ) -> Self {
         let state = State {
             records: AckOrder::new(bounds),
             offsets: AckOrder::new(bounds),
@@ -172,6 +182,7 @@ impl SharedState {
             places: HashMap::new(),
             last: 0,
             batch_limit,
+            compression,
             producer: None,
             trouble: None,
             lease,
@@ -197,7 +208,7 @@ mod tests {
     use super::*;
 
     fn shared() -> SharedState {
-        SharedState::new(InFlightLimits { records: 10, bytes: 1000 }, 1000, None)
+        SharedState::new(InFlightLimits { records: 10, bytes: 1000 }, 1000, Compression::None, None)
     }
 
     fn send(state: &mut State, book: RecordClass) -> u64 {

@@ -122,7 +122,9 @@ impl Watches {
         {
             return None;
         }
-        fetch::committed(data, offset).ok().filter(|fetched| fetched.next_offset > offset)
+        fetch::committed(data, offset, POLLED_BYTES)
+            .ok()
+            .filter(|fetched| fetched.next_offset > offset)
     }
 
     /// Adds a partition, or subscribes to it if another watcher added it first.

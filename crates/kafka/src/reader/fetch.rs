@@ -25,7 +25,7 @@ pub(crate) async fn fetch(
 ) -> Result<Fetched, Failure> {
     let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
     let data = ask(cluster, (topic, partition), offset, request(Vec::new(), max_bytes)).await?;
-    committed(data, offset).map_err(|(at, error)| {
+    committed(data, offset, max_bytes).map_err(|(at, error)| {
         let what = format!("the batch at offset {at} of {topic}-{partition}");
         Failure::Final(KafkaError::Malformed { what, detail: error.to_string() })
     })
@@ -122,7 +122,15 @@ pub(crate) fn watermarks(data: &PartitionData) -> Watermarks {
 
 /// Extracts the committed records at or above `offset` from a response. An error includes the
 /// offset of its batch.
-pub(super) fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i64, BatchError)> {
+///
+/// The broker limits only the compressed size. So that a reader's memory is limited too, the
+/// batches after the first `max_bytes` of decompressed records are left for the next fetch.
+pub(super) fn committed(
+    data: PartitionData,
+    offset: i64,
+    max_bytes: i32,
+) -> Result<Fetched, (i64, BatchError)> {
+    let (mut taken, max_bytes) = (0, usize::try_from(max_bytes).unwrap_or(0));
     let watermarks = watermarks(&data);
     let mut transactions = Transactions::new(data.aborted_transactions.unwrap_or_default());
     let mut fetched = Fetched { records: Vec::new(), next_offset: offset, watermarks };
@@ -134,9 +142,12 @@ pub(super) fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i6
         if batch.header.base_offset >= watermarks.last_stable {
             break;
         }
-        take(&batch, offset, &mut transactions, &mut fetched.records)
+        taken += take(&batch, offset, &mut transactions, &mut fetched.records)
             .map_err(|error| (batch.header.base_offset, error))?;
         fetched.next_offset = fetched.next_offset.max(batch.header.next_offset());
+        if taken > max_bytes {
+            break;
+        }
     }
     if !any && !found.rest().is_empty() {
         // A broker sends the first batch whole at any size (KIP-74). Fetching again would loop
@@ -147,30 +158,33 @@ pub(super) fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i6
     Ok(fetched)
 }
 
+/// Appends a batch's committed records. Returns their size after decompression.
 fn take(
     batch: &Batch,
     offset: i64,
     transactions: &mut Transactions,
     records: &mut Vec<ReadRecord>,
-) -> Result<(), BatchError> {
+) -> Result<usize, BatchError> {
     batch.verify_crc()?;
     let header = &batch.header;
     if header.is_control() {
         transactions.mark(header.producer_id, header.last_offset(), marker(batch)?);
-        return Ok(());
+        return Ok(0);
     }
     let aborted = header.is_transactional()
         && transactions.is_aborted(header.producer_id, header.last_offset());
     if aborted || header.last_offset() < offset {
-        return Ok(());
+        return Ok(0);
     }
-    for record in batch.records(DECOMPRESSED_MAX)? {
+    let all = batch.records(DECOMPRESSED_MAX)?;
+    let size = all.body_size();
+    for record in all {
         let record = record?;
         if record.offset >= offset {
             records.push(opened(record, header));
         }
     }
-    Ok(())
+    Ok(size)
 }
 
 fn marker(batch: &Batch) -> Result<Option<Marker>, BatchError> {
@@ -200,6 +214,10 @@ mod tests {
     use super::*;
 
     const LAST_STABLE: i64 = 100;
+
+    fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i64, BatchError)> {
+        super::committed(data, offset, i32::MAX)
+    }
 
     fn data(batches: &[Bytes]) -> PartitionData {
         PartitionData {
@@ -281,6 +299,18 @@ mod tests {
         let fetched = committed(data(&[plain(10, &["a", "b"]), last.slice(..last.len() - 1)]), 10);
         assert_eq!(fetched.unwrap().next_offset, 12);
         assert!(committed(data(&[last.slice(..last.len() - 1)]), 12).is_err());
+    }
+
+    #[test]
+    fn the_size_limit_applies_after_decompression() {
+        let value = "a".repeat(1000);
+        let batch =
+            |base| filled(BatchBuilder::new(Compression::Zstd).base_offset(base), &[&value]);
+        let batches = Vec::from_iter((10..20).map(batch));
+        assert!(batches.concat().len() < 2500);
+        let fetched = super::committed(data(&batches), 10, 2500).unwrap();
+        assert_eq!((fetched.records.len(), fetched.next_offset), (3, 13));
+        assert_eq!(super::committed(data(&batches), 13, 1).unwrap().next_offset, 14);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use super::{BatchError, BatchHeader, Compression, HEADER_SIZE};
 pub struct BatchBuilder {
     header: BatchHeader,
     compression: Compression,
+    level: Option<i32>,
     /// Space for the header, followed by the encoded records.
     batch: Vec<u8>,
 }
@@ -32,7 +33,13 @@ impl BatchBuilder {
             base_sequence: -1,
             record_count: 0,
         };
-        Self { header, compression, batch: vec![0; HEADER_SIZE] }
+        Self { header, compression, level: None, batch: vec![0; HEADER_SIZE] }
+    }
+
+    /// Replaces the codec. `level` applies if the codec has levels, and `None` is its default.
+    pub fn compression(mut self, compression: Compression, level: Option<i32>) -> Self {
+        (self.compression, self.level) = (compression, level);
+        self
     }
 
     /// Sets the offset of the first record.
@@ -139,9 +146,10 @@ impl BatchBuilder {
         }
         let mut batch = self.batch;
         if self.compression != Compression::None {
-            let body = self.compression.compress(batch.get(HEADER_SIZE..).unwrap_or_default())?;
-            batch.truncate(HEADER_SIZE);
-            batch.put_slice(&body);
+            let records = batch.get(HEADER_SIZE..).unwrap_or_default();
+            let body = self.compression.compress_at(self.level, records)?;
+            // A new buffer, so that a waiting batch does not keep its uncompressed capacity.
+            batch = [&[0; HEADER_SIZE][..], &body].concat();
         }
         let mut header = self.header.with_compression(self.compression);
         header.set_body_size(batch.len() - HEADER_SIZE);

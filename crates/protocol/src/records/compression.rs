@@ -4,9 +4,12 @@ use std::io::{self, Read, Write};
 
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
-use lz4_flex::frame::{FrameDecoder, FrameEncoder};
+use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 
 use super::{BatchError, snappy};
+
+/// The largest size that a zstd frame may declare for it to be allocated before decompression.
+const TRUSTED_SIZE: usize = 1 << 20;
 
 /// The compression codec of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -61,9 +64,12 @@ impl Compression {
             Self::Gzip => read_bounded(MultiGzDecoder::new(bytes), limit),
             Self::Snappy => snappy::decompress(bytes, limit),
             Self::Lz4 => read_bounded(FrameDecoder::new(bytes), limit),
-            Self::Zstd => {
-                zstd::Decoder::with_buffer(bytes).and_then(|zstd| read_bounded(zstd, limit))
-            }
+            Self::Zstd => match unzstd_in_one_step(bytes, limit) {
+                Some(body) => Ok(Some(body)),
+                None => {
+                    zstd::Decoder::with_buffer(bytes).and_then(|zstd| read_bounded(zstd, limit))
+                }
+            },
         };
         bounded.map_err(|error| self.failed(&error))?.ok_or(BatchError::TooLarge { limit })
     }
@@ -80,6 +86,14 @@ fn read_bounded(reader: impl Read, limit: usize) -> io::Result<Option<Vec<u8>>> 
     Ok((out.len() <= limit).then_some(out))
 }
 
+/// Decompresses a zstd frame that declares a small size, which avoids the copies of a stream.
+/// Returns `None` for any other input, valid or not.
+fn unzstd_in_one_step(bytes: &[u8], limit: usize) -> Option<Vec<u8>> {
+    let declared = zstd::zstd_safe::get_frame_content_size(bytes).ok()??;
+    let size = usize::try_from(declared).ok().filter(|size| *size <= limit.min(TRUSTED_SIZE))?;
+    zstd::bulk::decompress(bytes, size).ok().filter(|body| body.len() == size)
+}
+
 fn gzip(level: Option<i32>, bytes: &[u8]) -> io::Result<Vec<u8>> {
     let level = level.and_then(|level| u32::try_from(level).ok());
     let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
@@ -89,7 +103,9 @@ fn gzip(level: Option<i32>, bytes: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 fn lz4(bytes: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = FrameEncoder::new(Vec::new());
+    // Kafka's block size. A reader allocates a whole block for each batch.
+    let frame = FrameInfo::new().block_size(BlockSize::Max64KB);
+    let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
     encoder.write_all(bytes)?;
     encoder.finish().map_err(io::Error::other)
 }
@@ -115,6 +131,13 @@ mod tests {
         let bomb = Bomb(io::repeat(0).take(1 << 30), &mut given);
         assert!(matches!(read_bounded(bomb, 100_000), Ok(None)));
         assert_eq!(given, 100_001);
+    }
+
+    #[test]
+    fn every_zstd_frame_of_a_batch_is_read() {
+        let frames = [[1; 100], [2; 100]].map(|part| Compression::Zstd.compress(&part).unwrap());
+        let body = Compression::Zstd.decompress(&frames.concat(), 1000);
+        assert_eq!(body, Ok([[1; 100], [2; 100]].concat()));
     }
 
     #[test]

@@ -31,6 +31,11 @@ impl Records {
     pub(super) fn new(header: &BatchHeader, body: Bytes) -> Self {
         Self { body, walk: Walk::new(header) }
     }
+
+    /// Returns the size of all the batch's records after decompression, in bytes.
+    pub fn body_size(&self) -> usize {
+        self.body.len()
+    }
 }
 
 impl Iterator for Records {

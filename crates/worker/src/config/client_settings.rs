@@ -8,6 +8,9 @@
 
 use Client::{Admin, Consumer, Producer};
 use OverrideHandling::{Refused, WithoutEffect};
+use highwater_kafka::Compression;
+
+use crate::plugins::Properties;
 
 /// A Kafka client that Kafka Connect runs for a connector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,6 +81,17 @@ impl ClientSettings {
     }
 }
 
+/// The names of the codecs, in the order of [`Compression::ALL`].
+const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+
+/// Returns the codec that a connector's configuration selects. Releases that ignored the key
+/// stored any value, so an unknown one causes only a warning.
+pub(crate) fn compression(properties: &Properties) -> Compression {
+    let name = properties.get("producer.override.compression.type").map(|name| name.trim());
+    let mut codecs = CODECS.into_iter().zip(Compression::ALL);
+    codecs.find(|(known, _)| name == Some(known)).map_or(Compression::None, |(_, codec)| codec)
+}
+
 const ALL: &[Client] = &Client::ALL;
 
 const fn settings(
@@ -92,8 +106,8 @@ const fn settings(
 
 const SAFE: &str = "writes are always idempotent, ordered and acknowledged by all in-sync replicas";
 const TUNING: &str = "it tunes the Java client; Highwater's client has its own limits";
-const UNCOMPRESSED: &str = "records are sent uncompressed; the topic's compression.type compresses them on \
-     the broker";
+const UNKNOWN_CODEC: &str = "the codec is unknown, so records are sent uncompressed";
+const LEVELS: &str = "zstd uses level 1, and the other codecs their default";
 const COMMITS: &str =
     "offsets are committed after the sink has accepted the records, every offset.flush.interval.ms";
 const BYTES: &str = "records are serialized by key.converter and value.converter";
@@ -113,13 +127,13 @@ pub const CLIENT_SETTINGS: &[ClientSettings] = &[
         SAFE,
     ),
     settings(&[Producer], &["retries"], &["2147483647"], WithoutEffect, SAFE),
-    settings(&[Producer], &["compression.type"], &["none"], WithoutEffect, UNCOMPRESSED),
+    settings(&[Producer], &["compression.type"], &CODECS, WithoutEffect, UNKNOWN_CODEC),
     settings(
         &[Producer],
         &["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"],
         &[],
         WithoutEffect,
-        UNCOMPRESSED,
+        LEVELS,
     ),
     settings(
         &[Producer],

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_connector::{Config, Problem};
+use highwater_kafka::Compression;
 
+use super::client_settings::compression;
 use super::error_tolerance::ErrorTolerance;
 use super::exactly_once::{Boundary, Delivery, ExactlyOnceRequirement, Transactions};
 use super::keys::{
@@ -64,10 +66,15 @@ impl TaskSettings {
             max_record_bytes(&config),
             worker.creates_topics,
         )?;
-        Ok(Self::of(&config, worker, creation))
+        Ok(Self::of(&config, worker, creation, compression(properties)))
     }
 
-    fn of(config: &Config, worker: &WorkerConfig, creation: TopicCreation) -> Self {
+    fn of(
+        config: &Config,
+        worker: &WorkerConfig,
+        creation: TopicCreation,
+        compression: Compression,
+    ) -> Self {
         let millis = |key| config.millis(key);
         Self {
             tasks_max: u32::try_from(config.int(TASKS_MAX)).unwrap_or(1),
@@ -82,6 +89,7 @@ impl TaskSettings {
                 buffer_bytes: usize::try_from(config.int(BUFFER_MEMORY)).unwrap_or(usize::MAX),
                 linger: millis(LINGER),
                 delivery_timeout: millis(DELIVERY_TIMEOUT),
+                compression,
             },
             exactly_once: match config.text(EXACTLY_ONCE) {
                 "required" => ExactlyOnceRequirement::Required,

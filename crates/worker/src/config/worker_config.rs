@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use highwater_connector::{AllowedPaths, Config, ConnectorError, Problem};
 use highwater_data::{Converter, Role, SIMPLE_HEADER_CONVERTER, unknown_options};
-use highwater_kafka::{Bootstrap, KafkaError, Tls, Writer, WriterSettings};
+use highwater_kafka::{Bootstrap, Compression, KafkaError, Tls, Writer, WriterSettings};
 
 use super::validation_pool::ValidationPool;
 use crate::secrets::SecretProviders;
@@ -33,13 +33,20 @@ pub(crate) struct ProducerSettings {
     pub(crate) linger: Duration,
     /// Maximum time that a record may stay unacknowledged.
     pub(crate) delivery_timeout: Duration,
+    pub(crate) compression: Compression,
 }
 
 impl ProducerSettings {
     /// Returns the default settings with the given maximum record size.
     pub(crate) const fn up_to(max_record_bytes: usize) -> Self {
         let (linger, delivery_timeout) = (Duration::from_millis(5), Duration::from_secs(120));
-        Self { max_record_bytes, buffer_bytes: 32 << 20, linger, delivery_timeout }
+        Self {
+            max_record_bytes,
+            buffer_bytes: 32 << 20,
+            linger,
+            delivery_timeout,
+            compression: Compression::None,
+        }
     }
 }
 

@@ -59,6 +59,7 @@ impl Cluster {
         let mut settings = WriterSettings::new(self.reader.bootstrap());
         (settings.linger, settings.delivery_timeout) = (sending.linger, sending.delivery_timeout);
         settings.transactions = transactions;
+        settings.compression = sending.compression;
         settings.lease.clone_from(&self.lease.lock());
         settings.max_request_bytes = sending.max_record_bytes.saturating_add(REQUEST_OVERHEAD);
         settings.max_in_flight_bytes = sending.buffer_bytes.max(settings.max_request_bytes);

@@ -257,6 +257,37 @@ fn oversized_batch_is_split_and_lowers_the_size_limit() {
 }
 
 #[test]
+fn halves_of_a_compressed_batch_keep_its_codec_and_records() {
+    for codec in Compression::ALL {
+        let mut queue = BatchQueue::new(Arc::from("trail"), 0, 1 << 20).compressing(codec);
+        push(&mut queue, 1..=1000);
+        let (sequence, _) = next(&mut queue).unwrap();
+        assert!(queue.halve(sequence).unwrap());
+        let mut broker = Broker::default();
+        while let Some((sequence, batch)) = next(&mut queue) {
+            assert_eq!(Batch::parse(&batch).unwrap().header.compression(), Ok(codec));
+            broker.take(&batch).unwrap();
+            queue.stored(sequence, Instant::now());
+        }
+        assert_eq!(broker.log, Vec::from_iter(1..=1000));
+        // The new limit is half of the uncompressed size, whatever the codec saves.
+        push(&mut queue, 1..=1000);
+        let count = Batch::parse(&next(&mut queue).unwrap().1).unwrap().header.record_count;
+        assert!((450..=550).contains(&count), "{codec:?}: {count}");
+    }
+}
+
+#[test]
+fn compression_never_enlarges_a_single_record() {
+    for codec in Compression::ALL {
+        let mut queue = queue().compressing(codec);
+        push(&mut queue, 1..=1);
+        let batch = Batch::parse(&next(&mut queue).unwrap().1).unwrap();
+        assert_eq!(batch.header.compression(), Ok(Compression::None), "{codec:?}");
+    }
+}
+
+#[test]
 fn record_and_offset_runs_are_split_at_the_batch_boundary() {
     let runs = [
         run(RecordClass::Records, 5, 2),
