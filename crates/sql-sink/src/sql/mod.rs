@@ -10,6 +10,7 @@
 
 mod batch;
 mod cascade;
+mod copy;
 mod keyless;
 mod mysql;
 mod mysql_json;
@@ -23,6 +24,7 @@ pub(crate) mod whole_row;
 
 pub(crate) use batch::{Step, Verb, steps};
 pub(crate) use cascade::{ChildRows, KeyValues, ParentRows};
+pub(crate) use copy::CopyIn;
 pub(crate) use keyless::{merge_runs, net_steps};
 pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};

@@ -25,7 +25,7 @@ pub(crate) use self::source_check::{Likeness, writes_to_source};
 use crate::error::{Result, code, patch, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Binding, Statement, Table};
+use crate::sql::{Binding, CopyIn, Statement, Table};
 use crate::types::Engine;
 
 enum Session {
@@ -89,6 +89,14 @@ impl Target {
         match &mut self.session {
             Session::Postgres(session) => session.run(statements).await,
             Session::MySql(session) => session.run(statements).await,
+        }
+    }
+
+    /// Runs a `COPY … FROM STDIN`, which only PostgreSQL has.
+    pub(crate) async fn copy_in(&mut self, copy: CopyIn) -> Result<()> {
+        match &mut self.session {
+            Session::Postgres(session) => session.copy_in(copy).await,
+            Session::MySql(_) => Err(statement_error("MySQL has no COPY".to_owned())),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use futures_util::SinkExt as _;
 use futures_util::future::maybe_done;
 use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
@@ -14,7 +15,7 @@ use super::{Rows, foreign_key_error, login_refused, not_connected, statement_err
 use crate::error::{Result, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
-use crate::sql::{Column, Dialect as _, Marker, Statement, Table, literal};
+use crate::sql::{Column, CopyIn, Dialect as _, Marker, Statement, Table, literal};
 use crate::types::{ColumnType, Engine, Origin};
 
 /// The maximum number of prepared statements that a session caches.
@@ -163,6 +164,15 @@ impl Postgres {
             Some(SimpleQueryMessage::CommandComplete(count)) => Ok(*count),
             _ => Ok(0),
         }
+    }
+
+    pub(super) async fn copy_in(&mut self, CopyIn { sql, data }: CopyIn) -> Result<()> {
+        let copied = async {
+            let mut rows = std::pin::pin!(self.session.client.copy_in(&sql).await?);
+            rows.send(data).await?;
+            rows.finish().await
+        };
+        copied.await.map(drop).map_err(|error| classified(&error))
     }
 
     pub(super) async fn end_session(&mut self, owner: &str) -> Result<()> {

@@ -11,6 +11,7 @@ use highwater_connector::{
 };
 
 use super::Entry;
+use super::bulk_load::Load;
 use super::cascade::are_alike;
 use super::evolution::{Mode, not_settled};
 use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
@@ -35,6 +36,8 @@ pub(super) struct Applier {
     /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.
     /// This cache is cleared after a rollback.
     snapshots: HashMap<i64, bool>,
+    /// The tables whose snapshot can be written with `COPY`, by their quoted names.
+    pub(super) loads: HashMap<String, Load>,
     /// The counts of written rows and of changes that the source skipped, for the open target
     /// transaction.
     pub(super) counts: Counts,
@@ -87,6 +90,7 @@ impl Applier {
             target,
             tables,
             snapshots,
+            loads: HashMap::new(),
             counts,
             is_committed: true,
             mappings,
@@ -349,6 +353,7 @@ impl Applier {
         };
         self.target.note(shape, event).await?;
         let Some(binding) = entry.binding.as_deref() else { return Ok(()) };
+        self.loads.remove(&binding.name);
         let (running, sweeps) = (self.running_snapshot(binding).await?, self.settings.sweeps);
         if let Some(keys) = &running {
             if *action == Action::SnapshotEnd && sweeps {
@@ -369,12 +374,16 @@ impl Applier {
             let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
                 // Without a key, the snapshot's rows would be added to the old ones.
+                self.begin_load(binding);
                 return self.clear(&[binding]).await;
             };
             let scope = self.scope(binding).await?;
             let has_rows =
                 self.target.execute(keys.record(scope.as_deref())).await.map_err(untolerated)? > 0;
             self.snapshots.insert(keys.table_id, has_rows);
+            if !has_rows {
+                self.begin_load(binding);
+            }
         }
         Ok(())
     }

@@ -8,6 +8,7 @@
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
 mod apply;
+mod bulk_load;
 mod cascade;
 mod copies;
 mod created;

@@ -16,9 +16,9 @@ use crate::sql::{
 use crate::target::{Cleanup, CopyEvent, Violation};
 use crate::types::Engine;
 
-const SAVE: &str = "SAVEPOINT batch";
-const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
-const RELEASE: &str = "RELEASE SAVEPOINT batch";
+pub(super) const SAVE: &str = "SAVEPOINT batch";
+pub(super) const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
+pub(super) const RELEASE: &str = "RELEASE SAVEPOINT batch";
 
 const ONE_BY_ONE: &str = "these changes must be applied one by one";
 
@@ -131,6 +131,11 @@ impl Applier {
     async fn write_steps(&mut self, entries: &[Entry]) -> Result<()> {
         let (steps, is_reordered) = self.group(entries);
         let (steps, has_merged_updates) = merge_runs(steps, true);
+        if let [step] = &steps[..]
+            && self.load(entries, step).await?
+        {
+            return Ok(());
+        }
         match self.write_grouped(entries, &steps, is_reordered || has_merged_updates).await {
             // A row without a key may have been updated twice.
             Err(error) if has_merged_updates && error.what == ONE_BY_ONE => {
@@ -188,6 +193,9 @@ impl Applier {
             return Ok(());
         }
         self.check_assumptions(steps).await?;
+        if let [step @ Step { verb: Verb::Insert | Verb::Upsert, .. }] = steps {
+            self.note_writable(step);
+        }
         let incomplete = entries.iter().filter(|entry| is_incomplete(entry));
         let mut defective: Vec<_> = incomplete.filter_map(|it| it.binding.as_deref()).collect();
         counts.incomplete += defective.len() as u64;
