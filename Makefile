@@ -1,5 +1,5 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
-.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg
+.PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-replicate
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -46,6 +46,7 @@ help:
 	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
 	@echo "make bench-console  measure the console's overview with 200 connectors, and what 20 open consoles cost capture"
 	@echo "make bench-sink    benchmark the SQL sink against Debezium's JDBC sink and psql, in the same run"
+	@echo "make bench-replicate  benchmark highwater replicate against a PostgreSQL subscription, in the same run"
 	@echo "make bench-iceberg  benchmark the Iceberg sink against Apache's, and measure its updates, scans and memory"
 	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
 	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
@@ -154,6 +155,9 @@ bench-console: release-build
 
 bench-sink: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.sink
+
+bench-replicate: release-build
+	@$(RELEASE) python3 -m testing.benchmarks.replicate
 
 bench-iceberg: release-build
 	@$(RELEASE) python3 -m testing.benchmarks.iceberg.bench

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-from testing.benchmarks import baseline
 from testing.benchmarks.brokers import ApacheKafka
+from testing.benchmarks.measure import cpu_us
 from testing.benchmarks.verdict import say
 from testing.peers.debezium.jdbc.jdbc_worker import JdbcWorker
 from testing.support import processes
@@ -21,7 +21,7 @@ from testing.support.websocket import WebSocket
 RATE = 1000
 MEASURED = 10 * RATE
 # The JVM needs longer to reach its steady state.
-WARM_UP = {"highwater": 2 * RATE, "baseline": 2 * RATE, "debezium": 20 * RATE}
+WARM_UP = {"highwater": 2 * RATE, "debezium": 20 * RATE}
 JAVA = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
 SENT = re.compile(r'"sent_us":(\d+)')
 TIMEOUT = 120
@@ -62,8 +62,8 @@ def await_streaming(postgres: Postgres) -> None:
 
 
 @contextmanager
-def highwater(postgres: Postgres, folder: Path, binary: str) -> Iterator[Iterator[str]]:
-    """Runs a server with its embedded log, and yields the messages of a data stream."""
+def highwater(postgres: Postgres, folder: Path, binary: str) -> Iterator[tuple[Iterator[str], int]]:
+    """Runs a server with its embedded log, and yields the messages of a data stream and the process id."""
     server = Server(binary, folder)
     try:
         server.start()
@@ -72,7 +72,7 @@ def highwater(postgres: Postgres, folder: Path, binary: str) -> Iterator[Iterato
         await_streaming(postgres)
         server.rest("POST", "/services/v2/stream/ticks", {"source": {"trail": folder.name}})
         with closing(WebSocket(f"ws://{server.http}/services/v2/stream/ticks")) as socket:
-            yield socket.messages()
+            yield socket.messages(), server.child.pid
     finally:
         server.stop()
 
@@ -124,8 +124,8 @@ def observe(postgres: Postgres, messages: Iterator[str], warm_up: int) -> tuple[
 def measure(folder: str, binary: str, runs: int) -> dict[str, float]:
     """Returns the medians of each contender's runs. Debezium starts once, and warms up once."""
     # The database would normally have a disk of its own, so its fsync must not compete with the log's.
-    postgres = Postgres(f"{folder}/latency", *processes.free_ports(1), fsync="off", max_replication_slots=2 * runs + 1)
-    binaries = {"highwater": binary, "baseline": baseline.build()}
+    postgres = Postgres(f"{folder}/latency", *processes.free_ports(1), fsync="off", max_replication_slots=runs + 1)
+    costs: list[float] = []
     seen: dict[str, list[tuple[float, float]]] = {name: [] for name in WARM_UP}
 
     def note(name: str, messages: Iterator[str], warm_up: int) -> None:
@@ -143,9 +143,10 @@ def measure(folder: str, binary: str, runs: int) -> dict[str, float]:
         postgres.run("CREATE TABLE ticks (id serial PRIMARY KEY, sent_us bigint);")
         postgres.run("CREATE PUBLICATION ticks FOR ALL TABLES;")
         for run in range(runs):
-            for name in sorted(binaries, reverse=run % 2 == 1):
-                with highwater(postgres, place(f"{name}_{run}"), binaries[name]) as messages:
-                    note(name, messages, WARM_UP[name])
+            with highwater(postgres, place(f"highwater_{run}"), binary) as (messages, pid):
+                before = cpu_us(pid)
+                note("highwater", messages, WARM_UP["highwater"])
+                costs.append((cpu_us(pid) - before) / (WARM_UP["highwater"] + MEASURED))
         with debezium(postgres, place("debezium"), runs) as messages:
             for run in range(runs):
                 note("debezium", messages, 0 if run else WARM_UP["debezium"])
@@ -157,6 +158,7 @@ def measure(folder: str, binary: str, runs: int) -> dict[str, float]:
         for figure, values in zip(("median", "p99"), zip(*pairs, strict=True), strict=True)
     }
     return figures | {
-        "median_latency_of_baseline": round(figures["highwater_median_ms"] / figures["baseline_median_ms"], 3),
+        "cpu_us_per_commit": round(statistics.median(costs)),
+        "median_latency_of_debezium": round(figures["highwater_median_ms"] / figures["debezium_median_ms"], 3),
         "p99_latency_of_debezium": round(figures["highwater_p99_ms"] / figures["debezium_p99_ms"], 3),
     }

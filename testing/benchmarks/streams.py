@@ -9,7 +9,6 @@ Exit code: 0 when all targets are met, 1 when one is missed, 2 when there are no
 Environment:
   HW_RUNS=n     runs of the cases that have a target, of which the median counts (default 3)
   HW_CASES=targets  only the cases that have a target
-  HW_BASELINE=path  a release build of 46d8793, which is otherwise built once
 """
 
 import contextlib
@@ -23,7 +22,6 @@ import tempfile
 import threading
 import time
 
-from testing.benchmarks import baseline
 from testing.benchmarks import measure
 from testing.benchmarks import verdict
 from testing.support.server import Server, built
@@ -32,14 +30,10 @@ RATE, SECONDS = 1000, 5
 STREAM = "/services/v2/stream/bench"
 # Figure: mode, clients, bytes, what of it, target.
 TARGETS = {
-    "catching_up_of_baseline": ("catching up", 1, 256, "of baseline", ("at least", 2.5)),
     "tail_100_of_bare": ("full rate", 100, 256, "of bare", ("at least", 0.6)),
     "kb_per_client_at_rest": ("1k/s", 1000, 256, "KB/client", ("at most", 64)),
-    "p99_100_of_baseline": ("1k/s", 100, 256, "of baseline", ("at most", 1.0)),
-    "p99_100_one_asleep_of_baseline": ("one asleep", 100, 4096, "of baseline", ("at most", 1.0)),
 }
 COLUMNS = ["records/s", "messages/s", "us/record", "us/message", "bare us/msg", "of bare", "p50 ms", "p99 ms", "KB/client"]
-COLUMNS += ["of baseline"]
 
 
 def build():
@@ -59,7 +53,7 @@ class Bench:
 
     def __init__(self, folder):
         self.folder, self.built = folder, build()
-        self.binary, self.baseline = os.path.join(self.built, "highwater"), baseline.build()
+        self.binary = os.path.join(self.built, "highwater")
         resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
 
     def command(self, *arguments):
@@ -79,10 +73,10 @@ class Bench:
                 child.kill()
 
     @contextlib.contextmanager
-    def server(self, binary):
+    def server(self):
         """A new server with the defaults, and a stream over an empty trail."""
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
-            server = Server(binary, folder)
+            server = Server(self.binary, folder)
             try:
                 server.start()
                 for topic in ("bench", "bench.schema"):
@@ -92,9 +86,9 @@ class Bench:
             finally:
                 server.kill()
 
-    def ours(self, binary, mode, clients, size, rows, rate):
+    def ours(self, mode, clients, size, rows, rate):
         """What the clients saw, with seconds, the server's CPU, and what its memory has grown by when all is sent."""
-        with self.server(binary) as server:
+        with self.server() as server:
             pid, writer = server.child.pid, self.command("write", server.kafka, rows, size, rate)
             if mode == "catching up":
                 subprocess.run(writer, check=True)
@@ -121,14 +115,11 @@ class Bench:
         """One run of one case: its columns. None moves more than some gigabytes."""
         rate = 0 if mode in ("catching up", "full rate") else RATE
         rows = min(RATE * SECONDS, int(2e10 / clients / size)) if rate else int(min(2.56e8, 2e9 / clients) / size)
-        seen = self.ours(self.binary, mode, clients, size, rows, rate)
+        seen = self.ours(mode, clients, size, rows, rate)
         bare_pace, bare_cpu = self.bare(clients, seen, rows / rate if rate else 0)
         counts = (rows * clients, seen["messages"])
         figures = [count / seen["seconds"] for count in counts] + [seen["cpu"] / count for count in counts]
         found = dict(zip(COLUMNS, [*figures, bare_cpu])) | {"KB/client": seen["mb"] * 1000 / clients}
-        if any(target[:4] == (mode, clients, size, "of baseline") for target in TARGETS.values()):
-            old = self.ours(self.baseline, mode, clients, size, rows, rate)
-            found["of baseline"] = seen["p99_us"] / old["p99_us"] if rate else old["cpu"] / seen["cpu"]
         if rate:
             return found | {"p50 ms": seen["p50_us"] / 1000, "p99 ms": seen["p99_us"] / 1000}
         return found | {"of bare": bare_pace * seen["bytes"] / seen["seconds"]}

@@ -141,9 +141,9 @@ class Postgres:
             raise RuntimeError(f"psql: {done.stderr.strip()}")
         return (done.stdout or "").strip()
 
-    def session(self):
+    def session(self, database=DATABASE):
         """A psql that stays."""
-        return Session(self.psql_command(), self.environment())
+        return Session(self.psql_command(database), self.environment())
 
     def stop(self):
         """Ends the server and removes its sockets."""
