@@ -150,6 +150,12 @@ impl Plan {
         })
     }
 
+    /// Makes a new connector compress its records, which suits a trail that only Highwater reads.
+    pub(crate) fn compressed(mut self) -> Self {
+        self.defaults.insert("producer.override.compression.type".to_owned(), "zstd".to_owned());
+        self
+    }
+
     /// Translates a common configuration key, such as [`PASSWORD`], into the name that this type of
     /// source connector uses.
     pub(crate) fn key(&self, common: &'static str) -> &'static str {

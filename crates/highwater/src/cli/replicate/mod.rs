@@ -85,7 +85,7 @@ pub(crate) async fn run(
     source.iter().filter_map(Endpoint::pooler_warning).for_each(output::note);
     let (url, name) = (urls.source.as_str(), name.as_deref());
     let request = Request { url, tables, exclude_columns, name, set, needs_trail: true };
-    let plan = Plan::new(&request, plugins, &capture::variable)?;
+    let plan = Plan::new(&request, plugins, &capture::variable)?.compressed();
     let sink = format!("{}-sink", plan.name);
     if let Some(target) = lake {
         return Box::pin(
