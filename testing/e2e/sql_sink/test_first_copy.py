@@ -13,15 +13,17 @@ ROWS = r"""INSERT INTO w ("a ""b", raw, doc, tags, padded, price, at, bits)
         timestamptz '2020-01-01 00:00+00' + n * interval '1.001 s', n::bit(3)
     FROM generate_series(1, 100) n, unnest(ARRAY[NULL, '', '\N', E'\\.\n\\.\n', E'a\tb\r\n', '"é\']) text;"""
 CHECKSUM = "SET TimeZone = UTC; SELECT count(*), md5(string_agg(w::text, '' ORDER BY id)) FROM w"
+CODEC = "producer.override.compression.type"
 SMALL_BATCHES = {"batch.size": "50"}
 
 
 class FirstCopy(SinkTest):
+    earlier = 0
+
     def prepare(self, key="PRIMARY KEY", target=""):
         self.source(TABLE.format(key=key) + "ALTER TABLE w REPLICA IDENTITY FULL;" + ROWS)
         self.target(TABLE.format(key=key) + target)
         self.cluster.run(f"ALTER DATABASE {self.copy} SET log_statement = 'mod'")
-        self.earlier = 0
         self.earlier = self.copies()
 
     def copies(self):
@@ -52,13 +54,15 @@ class FirstCopy(SinkTest):
 
     def test_a_key_that_appears_meanwhile_is_merged(self):
         self.prepare()
+        # A new slot would wait for the open transaction.
+        self.capture()
         address = f"postgres://open@127.0.0.1:{self.cluster.port}/{self.copy}"
         with subprocess.Popen([f"{self.cluster.programs}/psql", "-Xq", address], stdin=subprocess.PIPE) as psql:
             psql.stdin.write(b"BEGIN; INSERT INTO w (id) OVERRIDING SYSTEM VALUE VALUES (400);\n")
             psql.stdin.flush()
             sessions = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{self.copy}' AND "
             self.wait("the row is inserted", lambda: self.cluster.run(sessions + "backend_xid IS NOT NULL"))
-            self.replicate(SMALL_BATCHES)
+            self.create(SMALL_BATCHES)
             is_blocked = "wait_event = 'transactionid' AND query LIKE 'COPY%'"
             self.wait("a COPY waits for the row", lambda: self.cluster.run(sessions + is_blocked))
             psql.stdin.write(b"COMMIT;\n")
@@ -77,15 +81,33 @@ class FirstCopy(SinkTest):
         self.fails("SQL_SINK_TABLE")
         self.assertIn("permission denied", self.seen[-1]["what"])
 
+    def codecs(self, topic):
+        """Returns the codec ids of the stored batches. A segment ends with allocated zeros."""
+        found = set()
+        for segment in self.folder.glob(f"highwater-data/**/{topic}-*/*.log"):
+            data, at = segment.read_bytes(), 0
+            while length := int.from_bytes(data[at + 8 : at + 12]):
+                found.add(data[at + 22] & 7)
+                at += 12 + length
+        return found
+
     def test_every_codec_of_the_trail_is_read(self):
         self.prepare()
-        self.replicate(source={"producer.override.compression.type": "zstd"})
-        self.has_the_source_rows()
-        for codec in ("lz4", "gzip", "snappy", "unknown"):
-            self.server.rest(
-                "PATCH", f"/connectors/{self.name}-source/config", {"producer.override.compression.type": codec}
-            )
+        self.replicate(source={CODEC: "gzip"})
+        source = f"{self.name}-source"
+        for codec in ("snappy", "lz4", "zstd", "unknown"):
+            self.highwater("connector", "patch", source, f"{CODEC}={codec}", "--wait")
             self.source(ROWS)
             self.has_the_source_rows()
-        rows = self.shell(f"kcat -C -e -q -b {self.server.kafka} -t {self.topic}").count('"table":"w"')
-        self.assertGreaterEqual(rows, 3000)
+        self.assertEqual(self.codecs(self.topic), {0, 1, 2, 3, 4})
+        self.assertEqual(self.codecs("highwater.offsets"), {0})
+        records = self.shell(f"kcat -C -e -q -b {self.server.kafka} -t {self.topic}")
+        self.assertGreaterEqual(records.count('"table":"w"'), 3000)
+
+    def test_replicate_compresses_a_new_trail(self):
+        self.prepare()
+        address = f"postgres://open@127.0.0.1:{self.cluster.port}"
+        urls = [f"{address}/{self.name}", f"{address}/{self.copy}"]
+        self.highwater("replicate", *urls, "--name", "packed", "--until-caught-up")
+        self.assertEqual(self.target(CHECKSUM), self.source(CHECKSUM))
+        self.assertIn(4, self.codecs("packed"))

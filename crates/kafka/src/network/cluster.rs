@@ -54,6 +54,8 @@ pub(crate) struct Cluster {
     known: Mutex<Known>,
     /// Held during a metadata request, so that concurrent lookups share one response.
     asking: tokio::sync::Mutex<()>,
+    /// The compression ratio of the last records read from each topic, if it is above 1.
+    pub(crate) ratios: Mutex<HashMap<String, i32>>,
 }
 
 /// The metadata cache.
@@ -83,6 +85,7 @@ impl Cluster {
             retry_for,
             known: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
+            ratios: Mutex::default(),
         }
     }
 

@@ -123,6 +123,7 @@ impl Watches {
             return None;
         }
         fetch::committed(data, offset, POLLED_BYTES)
+            .map(|extracted| extracted.fetched)
             .ok()
             .filter(|fetched| fetched.next_offset > offset)
     }

@@ -24,11 +24,24 @@ pub(crate) async fn fetch(
     max_bytes: u32,
 ) -> Result<Fetched, Failure> {
     let max_bytes = i32::try_from(max_bytes).unwrap_or(i32::MAX);
-    let data = ask(cluster, (topic, partition), offset, request(Vec::new(), max_bytes)).await?;
-    committed(data, offset, max_bytes).map_err(|(at, error)| {
+    // Compressed batches beyond the limit would be transferred again by the next fetch.
+    let ratio = cluster.ratios.lock().get(topic).copied().unwrap_or(1);
+    let stored_bytes = (max_bytes / ratio).max(1);
+    let data = ask(cluster, (topic, partition), offset, request(Vec::new(), stored_bytes)).await?;
+    let extracted = committed(data, offset, max_bytes).map_err(|(at, error)| {
         let what = format!("the batch at offset {at} of {topic}-{partition}");
         Failure::Final(KafkaError::Malformed { what, detail: error.to_string() })
-    })
+    })?;
+    match extracted.ratio {
+        Some(..=1) if ratio > 1 => {
+            cluster.ratios.lock().remove(topic);
+        }
+        Some(new @ 2..) if new != ratio => {
+            cluster.ratios.lock().insert(topic.to_owned(), new);
+        }
+        _ => {}
+    }
+    Ok(extracted.fetched)
 }
 
 /// Searches a partition from `offset` on for a batch that satisfies the predicate `wanted`, and
@@ -120,6 +133,13 @@ pub(crate) fn watermarks(data: &PartitionData) -> Watermarks {
     Watermarks { log_start, high_watermark: data.high_watermark, last_stable }
 }
 
+/// The committed records of a response.
+pub(super) struct Extracted {
+    pub(super) fetched: Fetched,
+    /// The compression ratio of their batches, rounded down. `None` without records.
+    ratio: Option<i32>,
+}
+
 /// Extracts the committed records at or above `offset` from a response. An error includes the
 /// offset of its batch.
 ///
@@ -129,8 +149,8 @@ pub(super) fn committed(
     data: PartitionData,
     offset: i64,
     max_bytes: i32,
-) -> Result<Fetched, (i64, BatchError)> {
-    let (mut taken, max_bytes) = (0, usize::try_from(max_bytes).unwrap_or(0));
+) -> Result<Extracted, (i64, BatchError)> {
+    let (mut taken, mut stored, max_bytes) = (0_usize, 0, usize::try_from(max_bytes).unwrap_or(0));
     let watermarks = watermarks(&data);
     let mut transactions = Transactions::new(data.aborted_transactions.unwrap_or_default());
     let mut fetched = Fetched { records: Vec::new(), next_offset: offset, watermarks };
@@ -142,8 +162,11 @@ pub(super) fn committed(
         if batch.header.base_offset >= watermarks.last_stable {
             break;
         }
-        taken += take(&batch, offset, &mut transactions, &mut fetched.records)
+        let size = take(&batch, offset, &mut transactions, &mut fetched.records)
             .map_err(|error| (batch.header.base_offset, error))?;
+        if size > 0 {
+            (taken, stored) = (taken + size, stored + batch.bytes.len());
+        }
         fetched.next_offset = fetched.next_offset.max(batch.header.next_offset());
         if taken > max_bytes {
             break;
@@ -155,7 +178,8 @@ pub(super) fn committed(
         let (needed, left) = (found.rest().len() + 1, found.rest().len());
         return Err((offset, BatchError::Cut { needed, left }));
     }
-    Ok(fetched)
+    let ratio = taken.checked_div(stored).and_then(|ratio| i32::try_from(ratio).ok());
+    Ok(Extracted { fetched, ratio })
 }
 
 /// Appends a batch's committed records. Returns their size after decompression.
@@ -216,7 +240,7 @@ mod tests {
     const LAST_STABLE: i64 = 100;
 
     fn committed(data: PartitionData, offset: i64) -> Result<Fetched, (i64, BatchError)> {
-        super::committed(data, offset, i32::MAX)
+        super::committed(data, offset, i32::MAX).map(|extracted| extracted.fetched)
     }
 
     fn data(batches: &[Bytes]) -> PartitionData {
@@ -308,9 +332,10 @@ mod tests {
             |base| filled(BatchBuilder::new(Compression::Zstd).base_offset(base), &[&value]);
         let batches = Vec::from_iter((10..20).map(batch));
         assert!(batches.concat().len() < 2500);
-        let fetched = super::committed(data(&batches), 10, 2500).unwrap();
+        let Extracted { fetched, ratio } = super::committed(data(&batches), 10, 2500).unwrap();
+        assert!(ratio > Some(4));
         assert_eq!((fetched.records.len(), fetched.next_offset), (3, 13));
-        assert_eq!(super::committed(data(&batches), 13, 1).unwrap().next_offset, 14);
+        assert_eq!(super::committed(data(&batches), 13, 1).unwrap().fetched.next_offset, 14);
     }
 
     #[test]
