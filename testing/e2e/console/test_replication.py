@@ -100,22 +100,22 @@ class Replications(TargetTest):
         return session
 
     def test_a_dropped_copy_is_stale_until_it_is_copied_again(self):
-        shop = self.shop("dropped")
+        shop = self.shop("vanished")
         in_copy = self.replicate(shop, **{"collection.name.format": "raw.${source.db}_${source.table}"})
-        self.wait_until_following("dropped-sink")
-        in_copy("DROP TABLE raw.dropped_orders")
+        self.wait_until_following("vanished-sink")
+        in_copy("DROP TABLE raw.vanished_orders")
         shop.insert("second")
-        page = self.open("connectors/dropped-sink/target")
+        page = self.open("connectors/vanished-sink/target")
         expect(state(page, "public.orders")).to_have_text("stale")
-        expect(table_row(page, "public.orders")).to_contain_text("raw.dropped_orders")
+        expect(table_row(page, "public.orders")).to_contain_text("raw.vanished_orders")
 
-        viewer = self.open("connectors/dropped-sink/target", user="vic")
+        viewer = self.open("connectors/vanished-sink/target", user="vic")
         for name in ("Copy again : public.orders", "Verify now"):
             expect(button(viewer, name)).to_be_disabled()
 
         press(page, "Copy again : public.orders")
         expect(state(page, "public.orders")).to_have_text("following")
-        self.assertEqual(in_copy("SELECT count(*) FROM raw.dropped_orders"), "2")
+        self.assertEqual(in_copy("SELECT count(*) FROM raw.vanished_orders"), "2")
 
     def test_verify_finds_the_keys_that_differ_and_its_remedy_repairs_them(self):
         tables = f"CREATE TABLE {ODD_SQL} (name text PRIMARY KEY, secret text); CREATE TABLE other (id int PRIMARY KEY)"
@@ -187,10 +187,15 @@ class OtherSinks(TargetTest):
         super().setUpClass()
 
     def test_a_webhook_shows_its_origin_and_the_tables_that_its_rules_select(self):
-        self.shop("hooked", "CREATE TABLE items (id int PRIMARY KEY)")
+        self.shop("origin_only", "CREATE TABLE items (id int PRIMARY KEY)")
         url = self.receiver.origin.replace("//", "//s3cret:s3cret@") + "/s3cret?token=s3cret"
         rules = [{"action": "include", "filter": {"objectNames": ["public.orders"], "operationTypes": ["UPDATE"]}}]
-        config = {"connector.class": "HttpSink", "topics": "hooked", "http.url": url, "http.rules": json.dumps(rules)}
+        config = {
+            "connector.class": "HttpSink",
+            "topics": "origin_only",
+            "http.url": url,
+            "http.rules": json.dumps(rules),
+        }
         self.server.create("hook", config)
         page = self.open("connectors/hook/target")
         expect(fact(page.locator("#place"), "Webhook")).to_have_text(self.receiver.origin)

@@ -140,7 +140,7 @@ class WholePath(ConsoleTest):
         expect(self.page.locator("#attempts tr", has_text="HTTP 422").first).to_contain_text("no such product")
 
         self.follow("Status")
-        self.follow("Set errors.tolerance and 1 more…")
+        self.follow("Use a dead-letter topic…")
         self.assert_accessible(self.page)
         press(self.page, "Apply the change")
         wait_until("the later row arrives", lambda: "after the failure" in self.delivered())
