@@ -2,7 +2,6 @@
 //! folder of this crate.
 
 pub(crate) mod access;
-pub(crate) mod drafts;
 pub(crate) mod http;
 pub(crate) mod kafka;
 pub(crate) mod listener_tls;

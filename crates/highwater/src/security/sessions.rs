@@ -8,8 +8,6 @@ use highwater_access::{Session, Token};
 use parking_lot::Mutex;
 use ring::hmac;
 
-use super::drafts::Drafts;
-
 /// Lifetime of a web console session, counted from login. An idle timeout would not work, because
 /// an open page refreshes itself.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
@@ -17,15 +15,15 @@ pub(crate) const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// Maximum number of sessions per user. A further login ends the user's oldest session.
 const MAX_PER_USER: usize = 20;
 
-/// The login sessions of the web console. They contain no login passwords, and a server restart
-/// ends them.
+/// The login sessions of the web console. They contain no passwords, and a server restart ends
+/// them.
 pub(crate) struct Sessions {
     open: Mutex<HashMap<String, (Session, Instant)>>,
     form_key: hmac::Key,
-    pub(crate) drafts: Drafts,
 }
 
-pub(super) fn random() -> Option<String> {
+/// Returns a random secret, or `None` if the operating system supplies no random bytes.
+pub(crate) fn random() -> Option<String> {
     Some(Token::mint("session").ok()?.1.reveal().to_owned())
 }
 
@@ -34,7 +32,7 @@ impl Sessions {
     /// bytes.
     pub(crate) fn new() -> Option<Self> {
         let form_key = hmac::Key::new(hmac::HMAC_SHA256, random()?.as_bytes());
-        Some(Self { open: Mutex::default(), form_key, drafts: Drafts::default() })
+        Some(Self { open: Mutex::default(), form_key })
     }
 
     /// Starts a session and returns its secret.

@@ -7,6 +7,7 @@
 mod connector;
 mod create;
 mod dead_letters;
+mod drafts;
 mod edit;
 mod filters;
 mod login;

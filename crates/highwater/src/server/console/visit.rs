@@ -41,6 +41,8 @@ pub(super) struct Visit {
     pub(super) console: Arc<Console>,
     pub(super) pass: Session,
     pub(super) cookie: login::Cookie,
+    /// Identifies the user and the login, to which form tokens and drafts belong. It is secret.
+    pub(super) owner: String,
     /// The parameters in the path.
     params: Map<String, Value>,
     /// The query of a GET, or the form of a POST.
@@ -98,9 +100,9 @@ impl FromRequest<Arc<Console>> for Visit {
         }));
         let is_refresh = head.headers.contains_key("highwater-refresh");
         let fields = fields(Request::from_parts(head, body)).await;
-        let visit =
-            Self { console: Arc::clone(console), pass, cookie, params, fields, is_refresh, frame };
-        if is_safe || console.sessions.accepts_form(&owner, visit.field("csrf")) {
+        let console = Arc::clone(console);
+        let visit = Self { console, pass, cookie, owner, params, fields, is_refresh, frame };
+        if is_safe || visit.console.sessions.accepts_form(&visit.owner, visit.field("csrf")) {
             return Ok(visit);
         }
         tracing::warn!(code = FORM_EXPIRED, who = %visit.pass.principal(), "request rejected");

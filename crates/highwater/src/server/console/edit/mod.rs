@@ -18,6 +18,7 @@ pub(super) use form::with_unix_newlines;
 pub(super) fn routes() -> Routes {
     Routes::new()
         .route("/console/connectors/{name}/edit", get(settings::show).post(settings::submit))
+        .layer(settings::drafts())
         .route("/console/connectors/{name}/delete", get(delete::show).post(delete::submit))
         .route("/console/connectors/{name}/stop", post(stop))
 }

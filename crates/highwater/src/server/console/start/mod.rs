@@ -1,28 +1,30 @@
 //! The guided start, from a database URL to a running pipeline, in three steps.
 //!
-//! `draft` holds what was entered, `store` keeps drafts between requests, and `wording` adapts the
-//! commands' messages. The routes below `/highwater/v1/pipelines` do the work.
+//! `draft` holds what was entered, and `wording` adapts the commands' messages. The routes below
+//! `/highwater/v1/pipelines` do the work.
 
 mod draft;
-mod store;
 mod wording;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::Extension;
-use axum::http::{Method, StatusCode};
+use axum::http::Method;
 use axum::response::Response;
 use axum::routing::get;
 use highwater_access::{Operation, Resource};
 use serde_json::{Value, json};
 
 use super::Routes;
+use super::drafts::{self, Drafts};
 use super::visit::{Page, Visit};
 use draft::{Draft, Step};
-use store::Drafts;
 
 const PIPELINES: &str = "/highwater/v1/pipelines";
+
+const MAX_DRAFTS: usize = 32;
+const DRAFT_LIFETIME: Duration = Duration::from_secs(3600);
 
 const EXPIRED: &str = "The form has expired, was already completed, or the server has restarted. \
                        The overview shows whether its pipeline exists.";
@@ -30,7 +32,7 @@ const OUTDATED: &str =
     "That page was out of date, so nothing was done. These are the current choices.";
 
 pub(super) fn routes() -> Routes {
-    let drafts = Extension(Arc::new(Drafts::default()));
+    let drafts = Extension(Arc::new(Drafts::<Draft>::new(MAX_DRAFTS, DRAFT_LIFETIME)));
     Routes::new().route("/console/start", get(form).post(submit)).layer(drafts)
 }
 
@@ -67,24 +69,19 @@ fn render(visit: &Visit, id: &str, draft: &Draft, feedback: Feedback) -> Respons
     visit.page(template, &data)
 }
 
-async fn submit(Extension(drafts): Extension<Arc<Drafts>>, visit: Visit) -> Page {
+async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) -> Page {
     if !is_allowed(&visit) {
         // The route's own refusal names the missing permission.
         visit.call(Method::POST, PIPELINES, None).await?;
     }
-    let owner = format!("{} {}", visit.pass.principal(), visit.cookie.secret);
     let noticed = |notice| Feedback { notice: Some(notice), ..Feedback::default() };
     let (id, step) = (visit.field("draft"), Step::named(visit.field("step")));
-    let (id, mut draft) = match drafts.find(id, &owner, Instant::now()) {
+    let (id, mut draft) = match drafts.find(id, &visit.owner, Instant::now()) {
         Some(draft) if step != Step::Source && !draft.has_revision(visit.field("revision")) => {
             return Ok(render(&visit, id, &draft, noticed(OUTDATED)));
         }
         Some(draft) => (id.to_owned(), draft),
-        None if step == Step::Source => {
-            let what = "the operating system supplies no random numbers";
-            let failed = || visit.fail(StatusCode::INTERNAL_SERVER_ERROR, "IO", what, "try again");
-            (store::new_id().ok_or_else(failed)?, Draft::default())
-        }
+        None if step == Step::Source => (drafts::new_id(&visit)?, Draft::default()),
         None => return Ok(render(&visit, "", &Draft::default(), noticed(EXPIRED))),
     };
     draft.read(step, &visit.fields);
@@ -97,7 +94,7 @@ async fn submit(Extension(drafts): Extension<Arc<Drafts>>, visit: Visit) -> Page
         return Ok(visit.page("start/done.html", &data));
     }
     let page = render(&visit, &id, &draft, Feedback { result, notice: None });
-    drafts.put(id, owner, draft, Instant::now());
+    drafts.put(id, visit.owner, draft, Instant::now());
     Ok(page)
 }
 
