@@ -56,6 +56,12 @@ class Instance(Server):
             raise AssertionError(f"{command}: exit code {done.returncode}, not {code}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
+    def kcat(self, *settings: str) -> list[str]:
+        """Returns the start of a kcat command, which logs in as the administrator if the server has users."""
+        login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN"]
+        login += [f"sasl.username={ADMIN}", f"sasl.password={PASSWORD}"]
+        return ["kcat", "-b", self.kafka, *(f"-X{it}" for it in [*(login if self.tokens else []), *settings])]
+
     def create(self, name: str, config: Mapping[str, str]) -> None:
         """Creates a connector."""
         self.rest("POST", "/connectors", {"name": name, "config": config})
@@ -78,6 +84,10 @@ class Instance(Server):
     def overview(self, name: str) -> Any:
         """Returns a connector's state, sentence and numbers."""
         return self.rest("GET", f"/highwater/v1/connectors/{name}/overview")
+
+    def config(self, name: str) -> Any:
+        """Returns a connector's configuration."""
+        return self.rest("GET", f"/connectors/{name}/config")
 
     def offset(self, name: str) -> Any:
         """Returns a connector's stored offset, which is empty at first."""

@@ -200,9 +200,15 @@ worker.connectors_interval_ms = 100"""
         self.server.shell("highwater stream create reader --trail gone")
         hook = {"connector.class": "HttpSink", "topics": "gone", "http.url": self.receiver.origin + "/gone"}
         self.server.rest("POST", "/connectors", {"name": "hook", "config": hook, "initial_state": "STOPPED"})
+        by_pattern = hook | {"topics": "", "topics.regex": "go.e"}
+        self.server.rest("POST", "/connectors", {"name": "matching", "config": by_pattern, "initial_state": "STOPPED"})
+        self.server.shell(" ".join([*self.server.kcat("auto.offset.reset=earliest"), "-q -e -G app gone"]))
+        wait_until("the group is sampled", lambda: "'app'" in str(self.server.rest("GET", "/highwater/v1/overview")))
         page = self.open("connectors/gone")
         link(page, "Delete").press("Enter")
-        expect(page.locator("#readers dd")).to_have_text(["reader", "hook"])
+        page.locator("#deletion").wait_for()
+        self.assertEqual(page.locator("#readers dd").all_text_contents(), ["reader", "hook, matching", "app"])
+        expect(page.locator("#stays")).to_contain_text("gone, gone.schema")
         expect(page.locator("#stays")).to_contain_text("dbz_publication")
         self.assert_accessible(page)
 

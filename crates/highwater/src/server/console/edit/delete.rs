@@ -1,4 +1,4 @@
-//! The page that deletes a connector, after it has said what goes and what stays.
+//! The page that deletes a connector. It first lists what is deleted and what remains.
 
 use std::collections::BTreeSet;
 
@@ -47,12 +47,6 @@ async fn show_page(visit: &Visit, failure: Option<Failure>) -> Page {
     render(visit, "edit/delete.html", data, failure).await
 }
 
-/// Returns the topics that a connector has used.
-async fn used_topics(visit: &Visit, name: &str) -> BTreeSet<String> {
-    let answer = visit.get_part(&format!("/connectors/{}/topics", segment(name))).await;
-    items(&answer[name]["topics"]).iter().map(plain).collect()
-}
-
 /// Returns what a connector has in its database and in the log, and what reads its topics.
 async fn belongings(visit: &Visit) -> Result<Value, Failure> {
     let connector = visit.get(&own(visit, "overview")).await?;
@@ -69,29 +63,28 @@ async fn belongings(visit: &Visit) -> Result<Value, Failure> {
             "publication": name("publication.name", "dbz_publication"),
         });
     }
-    let mut topics = used_topics(visit, visit.param("name")).await;
-    // Topic tracking may be off, or may have been reset.
-    if let Some(prefix) = config["topic.prefix"].as_str() {
-        let all = visit.get_part("/highwater/v1/topics").await;
-        let names = items(&all["topics"]).iter().map(|topic| plain(&topic["name"]));
-        topics.extend(names.filter(|name| name == prefix || *name == format!("{prefix}.schema")));
+    let (name, server) = (visit.param("name"), visit.get(overview::route(visit)).await?);
+    let is_own =
+        |pipeline: &&Value| items(&pipeline["sources"]).iter().any(|step| step["name"] == name);
+    let pipeline = items(&server["pipelines"]).iter().find(is_own).unwrap_or(&Value::Null);
+    for kind in ["stream", "sink", "group"] {
+        let readers = items(&pipeline["readers"]).iter().filter(|step| step["kind"] == kind);
+        data[format!("{kind}s")] = readers.map(|step| step["name"].clone()).collect();
     }
-    let server = visit.get_part(overview::route(visit)).await;
-    let streams = items(&server["streams"]).iter();
-    let streams = streams.filter(|stream| topics.contains(&plain(&stream["topic"])));
-    data["streams"] = streams.map(|stream| stream["name"].clone()).collect();
-    let mut sinks = Vec::new();
-    for sink in items(&server["connectors"]).iter().filter(|it| it["type"] == "sink") {
-        let name = plain(&sink["name"]);
-        let mut read = used_topics(visit, &name).await;
-        let config = visit.get_part(&format!("/connectors/{}/config", segment(&name))).await;
-        let listed = config["topics"].as_str().unwrap_or_default().split(',');
-        read.extend(listed.map(|topic| topic.trim().to_owned()));
-        if !read.is_disjoint(&topics) {
-            sinks.push(name);
-        }
-    }
-    data["sinks"] = json!(sinks);
-    data["topics"] = json!(topics);
+    data["topics"] = json!(existing_topics(visit, pipeline).await);
     Ok(data)
+}
+
+/// Returns the existing topics of a source: those of its pipeline, with their schema topics, and any
+/// others that it has written.
+async fn existing_topics(visit: &Visit, pipeline: &Value) -> BTreeSet<String> {
+    let used = visit.get_part(&connect(visit, "topics")).await;
+    let mut own: BTreeSet<_> =
+        items(&used[visit.param("name")]["topics"]).iter().map(plain).collect();
+    for topic in items(&pipeline["topics"]).iter().map(plain) {
+        own.extend([format!("{topic}.schema"), topic]);
+    }
+    let all = visit.get_part("/highwater/v1/topics").await;
+    let names = items(&all["topics"]).iter().map(|topic| plain(&topic["name"]));
+    names.filter(|name| own.contains(name)).collect()
 }
