@@ -9,6 +9,10 @@ from testing.support.waiting import wait_until
 
 TABS = ["status", "tables", "position", "configuration", "history", "edit", "delete"]
 PAGES = [".", "topics", "streams", "dead-letters", "doctor?run=true", *(f"connectors/secured/{it}" for it in TABS)]
+OTHER_PAGES = [
+    *("topics/secured", "new-connector", "start", "row-history", "dead-letters/secured", "streams/mine/edit"),
+    *(f"connectors/secured/{it}" for it in ("target", "attempts", "repair")),
+]
 FORM = {"table": "public.orders", "to": "snapshot", "hash": "0" * 16, "reason": "none", "confirm": "secured"}
 REFRESH = {"Highwater-Refresh": "true"}
 ACTIONS = ["pause", "resume", "restart", "snapshot", "plan", "apply", "stop", "edit", "delete"]
@@ -67,7 +71,7 @@ class Access(ConsoleTest):
         button(page, "Log out").click()
         expect(button(page, "Log in")).to_be_visible()
         self.assertEqual(page.context.cookies(), [])
-        for path in [*PAGES, "topics/secured", "new-connector"]:
+        for path in [*PAGES, *OTHER_PAGES]:
             self.assertIn("/console/login?", page.request.get(path, headers=stolen).url)
 
     def test_a_removed_user_loses_the_open_page(self):
@@ -115,6 +119,21 @@ class Access(ConsoleTest):
         for action in ("snapshot", "plan", "apply"):
             self.assertEqual(post(page, f"connectors/secured/{action}", FORM).status, 403, action)
         self.assert_unchanged()
+
+    def test_an_operator_can_neither_build_nor_repair_nor_read_a_row(self):
+        self.server.shell("highwater stream create guarded --trail secured")
+        self.addCleanup(self.server.rest, "DELETE", "/services/v2/stream/guarded")
+        page = self.open(user="operator")
+        for path, fields in [
+            ("start", {}),
+            ("streams/guarded/delete", {"confirm": "guarded"}),
+            ("dead-letters/secured", {"verb": "dismiss", "ids": "0", "again": "1"}),
+            ("connectors/secured/attempts", {}),
+        ]:
+            answer = post(page, path, fields)
+            self.assertEqual((path, answer.status, "HTTP_NOT_ALLOWED" in answer.text()), (path, 403, True))
+        for path in ("dead-letters/secured", "row-history?connector=secured&table=public.orders&key.id=1"):
+            self.assertEqual(page.request.get(path).status, 403, path)
 
     def test_a_single_grant_opens_only_its_resource(self):
         self.tolerate_status(403)

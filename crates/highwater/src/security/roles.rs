@@ -380,6 +380,26 @@ mod tests {
     }
 
     #[test]
+    fn routes_below_a_topic_or_connector_need_a_grant_on_that_resource() {
+        let read = RequiredAccess::Right(Operation::Read, Target::Topic("t".to_owned()));
+        for (method, route) in
+            [("GET", "tables"), ("GET", "row-history"), ("POST", "stream-preview")]
+        {
+            assert_eq!(of(method, &format!("/highwater/v1/topics/t/{route}")), read, "{route}");
+        }
+        let on_connector =
+            |operation| RequiredAccess::Right(operation, Target::Connector("c".to_owned()));
+        assert_eq!(
+            of("GET", "/highwater/v1/connectors/c/target"),
+            on_connector(Operation::Describe)
+        );
+        assert_eq!(
+            of("POST", "/highwater/v1/connectors/c/config/plan"),
+            on_connector(Operation::AlterConfigs)
+        );
+    }
+
+    #[test]
     fn snapshots_need_a_grant_on_their_connector() {
         let asked = asked(&Method::POST, "/highwater/v1/connectors/c/snapshots", false);
         assert_eq!(
