@@ -100,6 +100,42 @@ def fact(region: Any, label: str) -> Any:
     return region.locator(f'dt:text-is("{label}") + dd')
 
 
+def activate(page: Any, control: Any) -> int:
+    """Presses Enter on a control, waits for the next page, and returns its HTTP status."""
+    with page.expect_navigation() as navigation:
+        control.press("Enter")
+    return int(navigation.value.status)
+
+
+def press(page: Any, name: str) -> int:
+    """Activates a button by its accessible name."""
+    return activate(page, button(page, name))
+
+
+def tab_to(page: Any, control: Any) -> None:
+    """Moves the focus to a control with the Tab key alone."""
+    expect(control).to_be_visible()
+    for _ in range(80):
+        if control.evaluate("control => control === document.activeElement"):
+            return
+        page.keyboard.press("Tab")
+    raise AssertionError(f"{control} cannot be reached by keyboard")
+
+
+def tab_and_activate(page: Any, control: Any) -> None:
+    """Activates a control, which must be reachable with the Tab key."""
+    tab_to(page, control)
+    with page.expect_navigation():
+        page.keyboard.press("Enter")
+
+
+def enter(page: Any, label: str, text: str) -> None:
+    """Replaces the text of a field, which must be reachable with the Tab key."""
+    tab_to(page, page.get_by_label(label, exact=True))
+    page.keyboard.press("Control+A")
+    page.keyboard.insert_text(text)
+
+
 def refreshes(page: Any, count: int = 2) -> None:
     """Waits for refreshes. After two, the page shows an answer that was requested after this call."""
     for _ in range(count):

@@ -6,7 +6,7 @@ import re
 import tempfile
 from pathlib import Path
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, postgres
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, postgres, press
 from testing.support import processes
 from testing.support.http_sink import Receiver
 from testing.support.postgres import CAPTURE, CAPTURE_PASSWORD
@@ -24,11 +24,6 @@ def preview(page, changes):
     press(page, "Preview the change")
 
 
-def press(page, name):
-    with page.expect_navigation():
-        button(page, name).press("Enter")
-
-
 class Edit(ConsoleTest):
     users = {"operator": "--role operate"}
 
@@ -40,9 +35,6 @@ class Edit(ConsoleTest):
 worker.connectors_dir = "{cls.declared}"
 worker.connectors_interval_ms = 100"""
         super().setUpClass()
-
-    def config(self, name):
-        return self.server.rest("GET", f"/connectors/{name}/config")
 
     def save(self, page, label="Save"):
         press(page, label)
@@ -103,7 +95,7 @@ worker.connectors_interval_ms = 100"""
         name = "<i>\"a\" & 'b' #?%20/é"
         path = "%3Ci%3E%22a%22%20%26%20%27b%27%20%23%3F%2520%2F%C3%A9"
         self.server.create(name, hook | odd)
-        before = self.config(path)
+        before = self.server.config(path)
         page = self.open(f"connectors/{path}/configuration", java_script_enabled=False)
         link(page, "Change the settings").press("Enter")
         preview(page, {})
@@ -116,7 +108,7 @@ worker.connectors_interval_ms = 100"""
         self.assertNotIn("a-new-secret", page.content())
         self.save(page)
         del before["http.headers.X-Old"]
-        self.assertEqual(self.config(path), before | {"http.headers.X-New": "********"})
+        self.assertEqual(self.server.config(path), before | {"http.headers.X-New": "********"})
         self.assertEqual({key: before[key] for key in odd}, odd)
         self.assert_sends(path, "/first", "in-the-url")
 
@@ -129,7 +121,9 @@ worker.connectors_interval_ms = 100"""
         expect(page.locator("#checks")).to_contain_text("The stored secrets would go to a new address")
         fields = {it: page.locator(f"#preview [name={it}]").input_value() for it in ("csrf", "draft")}
         page.request.post(f"connectors/{path}/edit", form=fields | {"action": "save"})
-        self.assertNotIn("/second", [it.path for it in self.receiver.requests] + [self.config(path)["http.url"][-7:]])
+        self.assertNotIn(
+            "/second", [it.path for it in self.receiver.requests] + [self.server.config(path)["http.url"][-7:]]
+        )
         press(page, "Send the secrets and check")
         expect(page.locator("#checks")).to_contain_text("the target accepted the connection")
         self.assertNotRegex(page.content(), "p@ss|p%40ss")
@@ -158,7 +152,7 @@ worker.connectors_interval_ms = 100"""
         expect(page.locator("#warnings")).to_contain_text("any longer: public.orders.card.")
         expect(page.locator("#warnings")).to_contain_text("a snapshot of that table starts")
         link(page, "Cancel").press("Enter")
-        self.assertEqual({key: self.config("hidden")[key] for key in lists}, lists)
+        self.assertEqual({key: self.server.config("hidden")[key] for key in lists}, lists)
 
     def test_the_preview_logs_in_to_a_target_and_leaves_it_unchanged(self):
         target = Shop("edited_target")

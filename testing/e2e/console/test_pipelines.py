@@ -5,7 +5,6 @@ import re
 from urllib.parse import quote
 
 from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, refreshes
-from testing.e2e.console.instance import ADMIN, PASSWORD
 from testing.support import processes
 from testing.support.waiting import wait_until
 
@@ -55,7 +54,7 @@ class Readers(PipelineTest):
         self.sink(odd, {"topics": "graph_shop,graph_tables.public.items"})
         self.sink("pattern", {"topics.regex": r"graph_tables\.public\..*"})
         self.background(server.binary, "stream", "tail", "feed")
-        self.background("kcat", "-b", server.kafka, "-G", "app", "-X", "auto.commit.interval.ms=100", "graph_shop")
+        self.background(*server.kcat("auto.commit.interval.ms=100"), "-G", "app", "graph_shop")
 
         def flows():
             shop.insert("more")
@@ -157,9 +156,8 @@ class Grants(PipelineTest):
 
         server.shell("highwater stream create feed --trail private_trail")
         self.sink("copy", {"topics": "private_trail"})
-        login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", f"sasl.username={ADMIN}"]
-        settings = [*login, f"sasl.password={PASSWORD}", "auto.offset.reset=earliest", "auto.commit.interval.ms=100"]
-        self.background("kcat", "-b", server.kafka, *(f"-X{it}" for it in settings), "-G", "inner_app", "private_trail")
+        kcat = server.kcat("auto.offset.reset=earliest", "auto.commit.interval.ms=100")
+        self.background(*kcat, "-G", "inner_app", "private_trail")
         expect(names(admin, "readers")).to_have_text(["feed", "copy", "inner_app"])
 
         for user, shown, hidden in [

@@ -4,19 +4,13 @@ import json
 import re
 from urllib.parse import quote
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link, postgres, refreshes
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link, postgres, press, refreshes
 from testing.support.http_sink import Receiver
 from testing.support.postgres import CAPTURE, CAPTURE_PASSWORD, Session
 from testing.support.waiting import wait_until
 
 ODD = 'a.b <i>"/%'
 ODD_SQL = '"a.b <i>""/%"'
-
-
-def press(page, name):
-    """Presses a button with the keyboard, and waits for the next page."""
-    with page.expect_navigation():
-        button(page, name).press("Enter")
 
 
 def table_row(page, table):

@@ -5,7 +5,18 @@ import os
 import re
 from unittest import mock
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, fact, link, postgres
+from testing.e2e.console.console_test import (
+    ConsoleTest,
+    Shop,
+    button,
+    enter,
+    expect,
+    fact,
+    link,
+    postgres,
+    tab_and_activate,
+    tab_to,
+)
 from testing.support import mysql, processes
 from testing.support.http_sink import SECRET, Receiver
 from testing.support.postgres import CAPTURE, CAPTURE_PASSWORD
@@ -30,26 +41,9 @@ def shop_with_cards(name):
     return shop
 
 
-def tab_to(page, control):
-    """Moves the focus to a control with the Tab key alone."""
-    expect(control).to_be_visible()
-    for _ in range(80):
-        if control.evaluate("control => control === document.activeElement"):
-            return
-        page.keyboard.press("Tab")
-    raise AssertionError(f"{control} cannot be reached by keyboard")
-
-
-def enter(page, label, text):
-    tab_to(page, page.get_by_label(label, exact=True))
-    page.keyboard.press("Control+A")
-    page.keyboard.insert_text(text)
-
-
 def press(page, name):
-    tab_to(page, button(page, name))
-    with page.expect_navigation():
-        page.keyboard.press("Enter")
+    """Presses a button, which must be reachable with the Tab key."""
+    tab_and_activate(page, button(page, name))
 
 
 def untick(page, name):

@@ -2,7 +2,7 @@
 
 import json
 
-from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link
+from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, press
 from testing.support import processes
 from testing.support.waiting import wait_until
 
@@ -11,11 +11,6 @@ RESOURCE = "/services/v2/stream/"
 
 def group(page, name):
     return page.get_by_role("group", name=name, exact=True)
-
-
-def press(page, name):
-    with page.expect_navigation():
-        button(page, name).press("Enter")
 
 
 def rows(page):

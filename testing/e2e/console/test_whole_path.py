@@ -7,8 +7,17 @@ test itself only plays the world outside, which is the databases and the receive
 import json
 import re
 
-from testing.e2e.console.console_test import ConsoleTest, button, expect, fact, link, postgres
-from testing.e2e.console.test_start import HIDDEN, choose, enter, press, shop_with_cards, tab_to, untick, url
+from testing.e2e.console.console_test import (
+    ConsoleTest,
+    button,
+    enter,
+    expect,
+    fact,
+    link,
+    postgres,
+    tab_and_activate,
+)
+from testing.e2e.console.test_start import HIDDEN, choose, press, shop_with_cards, untick, url
 from testing.support.http_sink import Receiver, Response
 from testing.support.waiting import wait_until
 
@@ -44,9 +53,7 @@ class WholePath(ConsoleTest):
         self.assertNotRegex(self.server.logged(), f"{OLD_PASSWORD}|{NEW_PASSWORD}|{HIDDEN}")
 
     def follow(self, name, within="main"):
-        tab_to(self.page, link(self.page.locator(within), name))
-        with self.page.expect_navigation():
-            self.page.keyboard.press("Enter")
+        tab_and_activate(self.page, link(self.page.locator(within), name))
 
     def assert_all_is_well(self):
         self.follow("Overview", "body > header")
