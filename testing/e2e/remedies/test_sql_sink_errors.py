@@ -2,7 +2,6 @@
 
 # suite: part=remedies/sql-sink postgres=15 full
 
-
 from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, PASSWORD, SinkTest
 
 
@@ -97,7 +96,9 @@ class Postgres(SinkTest):
     def test_rename_meets_another_source_table(self) -> None:
         self.source("CREATE SCHEMA o; CREATE TABLE o.f (id int PRIMARY KEY); INSERT INTO o.f VALUES (7)")
         self.migrate(FOLLOW | {"collection.name.format": "${source.table}"}, "", "ALTER TABLE e RENAME TO f")
-        self.recover("SQL_SINK_TABLE", patch={"collection.name.format": "${source.schema}.${source.table}"})
+        self.follow("SQL_SINK_TABLE", patch={"collection.name.format": "${source.schema}.${source.table}"})
+        # The earlier copy of o.f is in the schema public, so it has the name that the renamed table now needs.
+        self.recover("SQL_SINK_TABLE", "otherwise rename it")
         self.highwater("snapshot", f"{self.name}-source", "public.f", "o.f")
         self.shows("SELECT id FROM public.f UNION ALL SELECT id FROM o.f", "1", "7")
 
