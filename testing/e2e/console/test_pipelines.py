@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 from urllib.parse import quote
 
 from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, refreshes
@@ -96,6 +97,22 @@ class Readers(PipelineTest):
         expect(names(page, "sources")).to_have_text(["graph_shop"])
         link(page, odd).press("Enter")
         expect(page.get_by_role("heading", level=1)).to_have_text(odd)
+
+
+class SlowClient(PipelineTest):
+    def test_a_stream_is_behind_while_a_client_does_not_read(self):
+        shop = Shop("graph_slow").capture(self.server)
+        self.server.shell("highwater stream create feed --trail graph_slow")
+        client = self.background(self.server.binary, "stream", "tail", "feed")
+        page = self.open()
+        expect(page.locator("#stream-feed .pill")).to_have_text("connected")
+        client.send_signal(signal.SIGSTOP)
+        # The socket's buffers cannot hold these rows.
+        shop.sql("INSERT INTO orders (note) SELECT repeat('x', 100000) FROM generate_series(1, 300)")
+        expect(page.locator(".verdict")).to_have_text("Stream feed is behind.")
+        expect(page.locator("#summary")).to_contain_text("1 problem needs attention.")
+        client.send_signal(signal.SIGCONT)
+        expect(page.locator(".verdict")).to_have_count(0)
 
 
 class WithoutSource(PipelineTest):

@@ -194,6 +194,7 @@ class Webhooks(RepairTest):
         self.activate(page, button(page, "Apply the change"))
         expect(page.locator("#dead-letters")).to_contain_text("4 dead letters are pending")
         self.assert_hidden_from_an_operator()
+        expect(self.open().locator(".verdict")).to_have_text(f"Sink {self.NAME} has dead letters.")
 
         self.activate(page, link(page, "Review the dead letters"))
         letters = page.locator("#letters > form")
@@ -233,7 +234,8 @@ class Webhooks(RepairTest):
         page = self.open(f"connectors/{self.PATH}/attempts", user="operator")
         expect(button(page, "Send a test request")).to_be_disabled()
         self.assertNotIn("HTTP 422", page.content())
-        page.goto("dead-letters")
+        page.goto(".")
+        self.assertEqual(self.activate(page, link(page, f"Review the dead letters of {self.NAME}")), 200)
         expect(button(page, "Replay or dismiss…")).to_be_disabled()
         form = {"csrf": page.locator("body").get_attribute("data-csrf"), "ids": "0", "verb": "dismiss", "again": "1"}
         path = f"dead-letters/{self.PATH}"

@@ -103,6 +103,18 @@ class Replications(TargetTest):
         expect(state(page, "public.orders")).to_have_text("stale")
         expect(table_row(page, "public.orders")).to_contain_text("raw.vanished_orders")
 
+        overview = self.open("?q=vanished")
+        expect(overview.locator(".verdict")).to_have_text("Sink vanished-sink has incomplete tables.")
+        expect(link(overview, "See the tables of vanished-sink")).to_be_visible()
+
+        # A failed sink no longer reports the defect, which must not make the table copied.
+        postgres().run("ALTER DATABASE vanished_copy ALLOW_CONNECTIONS false", "postgres")
+        shop.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'vanished_copy'")
+        self.wait_for_state("vanished-sink", "failed")
+        self.assertEqual(self.states("vanished-sink"), {"public.orders": "unknown"})
+        postgres().run("ALTER DATABASE vanished_copy ALLOW_CONNECTIONS true", "postgres")
+        self.server.shell("highwater connector restart vanished-sink")
+
         viewer = self.open("connectors/vanished-sink/target", user="vic")
         for name in ("Copy again : public.orders", "Verify now"):
             expect(button(viewer, name)).to_be_disabled()

@@ -198,6 +198,17 @@ class Changes(HistoryTest):
         )
         self.assertEqual(histories[0]["notes"], ["The connector skips these operations: updates, deletes."])
 
+    def test_a_stale_table_has_a_warning_until_its_snapshot(self):
+        shop = shop_with("outdated", "CREATE TABLE items (id int PRIMARY KEY)")
+        shop.capture(self.server, {"table.change.handling.mode": "warn", "slot.watch.interval.ms": "200"})
+        shop.sql("ALTER TABLE orders ALTER note TYPE text USING upper(note)")
+        warning = "Warning: Table public.orders is stale"
+        wait_until("the history warns", lambda: warning in self.command("outdated", "orders", "1"))
+        self.assertNotIn("stale", self.command("outdated", "items", "1"))
+        self.server.shell("highwater snapshot outdated public.orders --wait")
+        wait_until("the warning ends", lambda: "Warning" not in self.command("outdated", "orders", "1"))
+        self.assertIn("first -> FIRST", self.command("outdated", "orders", "1"))
+
     def test_a_skipped_record_is_a_gap_for_its_row_only(self):
         limit = {"errors.tolerance": "all", "producer.override.max.request.size": "20000"}
         shop = Shop("gaps").capture(self.server, limit)
@@ -304,7 +315,7 @@ class Access(HistoryTest):
         history = self.history("cards", "orders", "1", user="reader")
         self.assertEqual(history["hidden_columns"], ["pan", "pin"])
         self.assertEqual(brief(history["entries"])[-1], ("update", {"note": ("first", "second")}))
-        self.assertIn("STOPPED", str(history["notes"]))
+        self.assertIn("stopped", str(history["warnings"]))
         page = self.open("row-history?topic=cards&table=public.orders&key.id=1", user="reader")
         expect(page.locator("#entries")).to_contain_text("second")
         self.assertNotIn("secret", page.content() + str(history))

@@ -73,6 +73,8 @@ impl Search<'_> {
         let Some(mut document) = self.latest else { return Ok(()) };
         let sentences = std::iter::once(&document["summary"]).chain(items(&document["notes"]));
         let mut lines: Vec<_> = sentences.map(plain).collect();
+        let warnings = items(&document["warnings"]).iter();
+        lines.extend(warnings.map(|warning| format!("Warning: {}", plain(warning))));
         if let Some(continuation) = document["continue"].as_str() {
             let command = command(self.arguments, &self.arguments.key);
             lines.push(format!("To continue: {command} --continue {continuation}"));

@@ -159,7 +159,10 @@ fn pipeline_row(pipeline: &Value) -> Vec<String> {
     let name = |name: &Value| output::cut(safe(name), NAME_WIDTH);
     let step = |step: &Value| match step["condition"] == "running" {
         true => name(&step["name"]),
-        false => format!("{} ({})", name(&step["name"]), safe(&step["state"])),
+        false => {
+            let reason = step.get("defect").unwrap_or(&step["state"]);
+            format!("{} ({})", name(&step["name"]), safe(reason))
+        }
     };
     let sources = match pipeline["origin"].as_str() {
         Some("source") => cell(&pipeline["sources"], step),

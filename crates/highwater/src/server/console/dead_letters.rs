@@ -33,9 +33,13 @@ async fn dead_letters(visit: Visit) -> Page {
         if let Some(topic) = connector["dead_letter_topic"].as_str() {
             let letters =
                 visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
-            queues.push(
-                json!({ "connector": connector["name"], "is_sink": connector["type"] == "sink", "topic": topic, "letters": letters, "pending": connector["dead_letters"] }),
-            );
+            queues.push(json!({
+                "connector": connector["name"],
+                "is_sink": connector["type"] == "sink",
+                "topic": topic,
+                "letters": letters,
+                "pending": connector["dead_letters"],
+            }));
         }
     }
     queues.sort_by_key(|it| (items(&it["letters"]["records"]).is_empty(), plain(&it["connector"])));

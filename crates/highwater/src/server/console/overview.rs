@@ -31,6 +31,7 @@ struct Audience {
     sees_row_data: bool,
     may_create_connector: bool,
     may_create_stream: bool,
+    may_resolve: bool,
 }
 
 impl Audience {
@@ -39,6 +40,7 @@ impl Audience {
             sees_row_data: sees_row_data(&visit.pass),
             may_create_connector: visit.pass.allows(Operation::Create, Resource::Connector("*")),
             may_create_stream: visit.pass.allows(Operation::Create, Resource::Stream("*")),
+            may_resolve: visit.pass.allows(Operation::ClusterAction, Resource::Cluster),
         }
     }
 }
@@ -91,6 +93,7 @@ pub(super) async fn show(visit: Visit) -> Page {
             data["origin"] = visit.origin().into();
             data["may_create_connector"] = audience.may_create_connector.into();
             data["may_create_stream"] = audience.may_create_stream.into();
+            data["may_resolve"] = audience.may_resolve.into();
             let Some(html) = render::html("overview/content.html", &json!({}), &data) else {
                 return Ok(render::failed());
             };

@@ -17,8 +17,8 @@ const RECENT_MS: i64 = 15_000;
 /// this many milliseconds. A connector that really has a backlog delivers continuously.
 const BUSY_MS: i64 = 4_000;
 
-/// Lag at which a connector counts as behind, in seconds.
-const BEHIND_SECONDS: f64 = 10.0;
+/// Lag at which a connector or stream counts as behind, in seconds.
+pub(super) const BEHIND_SECONDS: f64 = 10.0;
 
 /// The states of a connector, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]

@@ -7,6 +7,7 @@ mod history;
 mod log_status;
 mod pipelines;
 mod rates;
+mod stream_lag;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -26,8 +27,10 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::embedded_log::EmbeddedLog;
+use super::sink_target::has_incomplete_copy;
 use crate::error::http_error;
-use crate::output::items;
+use crate::kafka::Cluster;
+use crate::output::{items, plain};
 use crate::security::sees_all_parts;
 use assessment::{ConnectorAssessment, State as Health};
 use consumer_groups::ConsumerGroups;
@@ -41,6 +44,7 @@ struct Overview {
     worker: Worker,
     streams: Streams,
     log: LogStatus,
+    cluster: Cluster,
     histories: Mutex<HashMap<String, History>>,
     /// The consumer groups of the embedded log. `None` on Apache Kafka.
     groups: Option<ConsumerGroups>,
@@ -64,6 +68,7 @@ pub(crate) fn router(
         worker,
         streams,
         log,
+        cluster: Cluster::new(bootstrap),
         histories: Mutex::default(),
         groups: embedded.map(ConsumerGroups::new),
         stream_rates: Mutex::default(),
@@ -124,6 +129,7 @@ async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> 
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
     let mut streams = overview.stream_entries();
     streams.retain(|it| it["name"].as_str().is_some_and(|name| is_shown(Resource::Stream(name))));
+    stream_lag::mark_behind(&overview.cluster, &mut streams).await;
     let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
     groups.retain(|group| is_shown(Resource::Group(&group.name)));
     let steps = summaries.iter().zip(&connectors).map(|(summary, (state, entry))| Connector {
@@ -178,6 +184,12 @@ async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<Strin
 pub(super) fn connector_not_found(name: &str) -> Response {
     let (what, remedy) = (format!("Connector {name} not found"), "highwater connector list");
     http_error(StatusCode::NOT_FOUND, "CONNECTOR_NOT_FOUND", &what, remedy)
+}
+
+/// Returns a connector's state, such as `stopped`, if it may not have delivered the latest changes.
+pub(super) fn delay_of(connector: &ConnectorSummary) -> Option<String> {
+    let state = assessment::decide(connector, history::Trend::default(), Timestamp::now()).state;
+    (!state.is_well()).then(|| plain(&json!(state)))
 }
 
 fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
@@ -235,6 +247,10 @@ impl Overview {
         let tasks = items(&connector.status["tasks"]).iter();
         let stale: Vec<_> =
             tasks.flat_map(|task| items(&task["highwater"]["stale_tables"])).collect();
+        let dead_letters = &own["highwater"]["dead_letters"];
+        let is_incomplete = has_incomplete_copy(connector);
+        let lacks_records =
+            !stale.is_empty() || is_incomplete || dead_letters.as_str().is_some_and(|it| it != "0");
         let entry = json!({
             "name": connector.name,
             "type": connector.status["type"],
@@ -243,10 +259,11 @@ impl Overview {
             "sentence": verdict.sentence,
             "at_rest": matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
             "since": verdict.since,
-            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true || !stale.is_empty(),
+            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true || lacks_records,
             "error": verdict.error,
             "warnings": warnings.collect::<Vec<_>>(),
             "stale_tables": stale,
+            "incomplete_copy": is_incomplete,
             "rate": trend.and_then(|it| it.rate),
             "lag_seconds": sample.lag_seconds,
             "lag_bytes": behind.or(hold["facts"]["behind_bytes"].as_str()),
@@ -254,7 +271,7 @@ impl Overview {
             "records": connector.records.map(|it| it.to_string()),
             "skipped": connector.skipped.to_string(),
             "hold": hold,
-            "dead_letters": own["highwater"]["dead_letters"],
+            "dead_letters": dead_letters,
             "dead_letter_topic": connector.dead_letter_topic,
         });
         (verdict.state, entry)

@@ -61,6 +61,7 @@ impl Report<'_> {
             "entries": entries,
             "changes": cursor.row.changes.to_string(),
             "summary": summary(&self.topic.description.name, cursor, self.is_compacted),
+            "warnings": self.warnings(),
             "notes": self.notes(),
             "hidden_columns": self.table.hidden,
             "searched": cursor.searched().to_string(),
@@ -121,17 +122,12 @@ impl Report<'_> {
             "Text is compared exactly, including its case, whatever the column's collation is."
                 .to_owned(),
         );
-        notes.extend(self.connector_notes());
+        notes.extend(self.skipped_operations());
         notes
     }
 
-    fn connector_notes(&self) -> Vec<String> {
-        let Some(writer) = &self.topic.writer else {
-            return vec![
-                "No connector writes this topic, so newer changes are missing.".to_owned(),
-            ];
-        };
-        let skipped = writer.layout.skipped;
+    fn skipped_operations(&self) -> Option<String> {
+        let skipped = self.topic.writer.as_ref()?.layout.skipped;
         let operations = [
             skipped.insert.then_some("inserts"),
             skipped.update.then_some("updates"),
@@ -139,12 +135,26 @@ impl Report<'_> {
             skipped.truncate.then_some("TRUNCATE"),
         ];
         let operations = operations.into_iter().flatten().collect::<Vec<_>>().join(", ");
-        let skips = (!operations.is_empty())
-            .then(|| format!("The connector skips these operations: {operations}."));
-        let state = (writer.state != "RUNNING").then(|| {
-            format!("The connector's state is {}, so newer changes may be missing.", writer.state)
+        (!operations.is_empty())
+            .then(|| format!("The connector skips these operations: {operations}."))
+    }
+
+    /// Returns the reasons why the last entry may not be the row's present state.
+    fn warnings(&self) -> Vec<String> {
+        let Some(writer) = &self.topic.writer else {
+            return vec![
+                "No connector writes this topic, so newer changes are missing.".to_owned(),
+            ];
+        };
+        let is_searched =
+            |name: &&String| **name == self.table.name || self.table.other_names.contains(*name);
+        let stale = writer.stale_tables.iter().find(is_searched).map(|name| {
+            format!("Table {name} is stale, so changes may be missing until its next snapshot.")
         });
-        skips.into_iter().chain(state).collect()
+        let delay = writer.delay.as_ref();
+        let delay = delay
+            .map(|state| format!("The connector's state is {state}, so changes may be missing."));
+        stale.into_iter().chain(delay).collect()
     }
 }
 

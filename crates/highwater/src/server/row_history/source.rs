@@ -3,13 +3,15 @@
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{Routing, TableDescription, name_parts, schema_topic};
 use highwater_kafka::{ErrorCode, TopicDescription};
-use highwater_worker::{RecordLayout, Worker};
+use highwater_worker::{ConnectorSummary, RecordLayout, Worker};
 use serde_json::{Value, json};
 
 use super::table::{Table, find_name};
 use super::unavailable;
 use crate::error::{CliError, Exit};
 use crate::kafka::Cluster;
+use crate::output::{items, plain};
+use crate::server::overview::delay_of;
 
 /// Reads the table descriptions in a schema topic, oldest first.
 pub(in crate::server) async fn descriptions(
@@ -72,8 +74,20 @@ pub(in crate::server) async fn topic_of(
 
 /// The connector that writes a topic.
 pub(super) struct Writer {
-    pub(super) state: &'static str,
+    /// The connector's state, if it may not have delivered the latest changes.
+    pub(super) delay: Option<String>,
+    /// The tables that have changed without row events since their last snapshot.
+    pub(super) stale_tables: Vec<String>,
     pub(super) layout: RecordLayout,
+}
+
+impl Writer {
+    fn new(connector: &ConnectorSummary, layout: RecordLayout) -> Self {
+        let tasks = items(&connector.status["tasks"]).iter();
+        let stale = tasks.flat_map(|task| items(&task["highwater"]["stale_tables"]));
+        let stale_tables = stale.map(|entry| plain(&entry["table"])).collect();
+        Self { delay: delay_of(connector), stale_tables, layout }
+    }
 }
 
 /// A topic with change records.
@@ -104,13 +118,14 @@ impl ChangeTopic {
             unavailable(format!("topic {topic} does not hold the changes of a database source"))
                 .remedy("name a database source, its trail, or the topic of one of its tables")
         };
-        let Some((connector, state)) = worker.writer_of(topic) else {
+        let writer = worker.writer_of(topic).and_then(|(name, _)| worker.summary(&name));
+        let Some(connector) = writer else {
             let schema_topic = schema_topic(topic);
             let has_schemas = cluster.admin.describe_topic(&schema_topic).await?.is_some();
             let orphan = Self { description, writer: None, schema_topic };
             return if has_schemas { Ok(orphan) } else { Err(foreign()) };
         };
-        let layout = worker.record_layout(&connector).ok_or_else(|| {
+        let layout = worker.record_layout(&connector.name).ok_or_else(|| {
             unavailable(format!(
                 "the configuration of the connector that writes {topic} is invalid, so its hidden \
                  columns are unknown"
@@ -128,7 +143,7 @@ impl ChangeTopic {
             ))
             .remedy(format!("search the topic for a text, or run highwater topic read {topic}")));
         }
-        Ok(Self { description, writer: Some(Writer { state, layout }), schema_topic })
+        Ok(Self { description, writer: Some(Writer::new(&connector, layout)), schema_topic })
     }
 
     /// Returns the topic prefix if each table has its own topic.

@@ -13,6 +13,7 @@ mod tables;
 
 pub(crate) use names::{target_settings, uses_url_schema};
 pub(crate) use place::SinkKind;
+pub(super) use progress::has_incomplete_copy;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -131,6 +131,11 @@ impl<'a> Defects<'a> {
     }
 }
 
+/// Returns true if a sink reports that its copy of a table differs from the source.
+pub(in crate::server) fn has_incomplete_copy(sink: &ConnectorSummary) -> bool {
+    Defects::of(sink) != Defects::default()
+}
+
 /// A table's name in the source, and the name under which a SQL sink reports it.
 pub(super) struct Subject<'a> {
     pub(super) table: &'a str,
@@ -225,10 +230,10 @@ impl Replication {
             return Progress::because(State::Stale, reason);
         }
         // The offset outlives a change of the target, until the sink reads that target's checkpoint.
-        let has_connected =
-            fact(&self.sink, "rows_written").is_some() || self.sink.last_written_ms.is_some();
+        // A task that has failed or is restarted reports no facts, and so none of its defects.
+        let is_connected = fact(&self.sink, "rows_written").is_some();
         let doubts = [
-            (!has_connected, "The sink has not reached its target since it was started."),
+            (!is_connected, "The sink is not connected to its target."),
             (self.position.has_skipped, "The sink's position was moved past some records."),
             (has_unnamed_defects, "The sink reports incomplete tables without naming all."),
             (fact(&self.sink, "rows_waiting").is_some(), "Some rows violate a unique index."),
@@ -312,6 +317,9 @@ mod tests {
         assert_eq!(states(|it| it.unconfirmed.doubt = Some("")), [Unknown; 2]);
         assert_eq!(states(|it| it.position.has_skipped = true), [Unknown; 2]);
         assert_eq!(states(|it| it.sink = connector("RUNNING", json!({}))), [Unknown; 2]);
+        let failed =
+            ConnectorSummary { last_written_ms: Some(1), ..connector("FAILED", json!({})) };
+        assert_eq!(states(|it| it.sink = failed), [Unknown; 2]);
         assert_eq!(states(|it| it.source = connector("PAUSED", json!({}))), [Copied; 2]);
         assert_eq!(states(|it| it.began_at_end = true), [State::ChangesOnly; 2]);
     }

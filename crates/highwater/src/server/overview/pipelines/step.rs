@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::output::items;
 use crate::server::overview::assessment::State;
 
 /// The condition of a step or a pipeline, from worst to best.
@@ -63,6 +64,9 @@ pub(crate) struct Step {
     pub(super) name: String,
     pub(super) state: String,
     pub(super) condition: Condition,
+    /// The defect of a connector whose state alone would not need attention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    defect: Option<&'static str>,
     rate: Option<f64>,
     lag_seconds: Option<f64>,
     lag_records: Option<String>,
@@ -84,6 +88,15 @@ fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
+fn defect(connector: &Value) -> Option<&'static str> {
+    let defects = [
+        (!items(&connector["stale_tables"]).is_empty(), "stale tables"),
+        (connector["incomplete_copy"] == true, "incomplete tables"),
+        (connector["dead_letters"].as_str().is_some_and(|count| count != "0"), "dead letters"),
+    ];
+    defects.into_iter().find_map(|(applies, defect)| applies.then_some(defect))
+}
+
 impl Step {
     fn new(kind: Kind, name: String, state: &str) -> Self {
         Self {
@@ -91,6 +104,7 @@ impl Step {
             name,
             state: state.to_owned(),
             condition: Condition::Running,
+            defect: None,
             rate: None,
             lag_seconds: None,
             lag_records: None,
@@ -113,6 +127,7 @@ impl Step {
         let name = text(&entry["name"]).unwrap_or_default();
         Self {
             condition,
+            defect: defect(entry).filter(|_| state > State::Paused),
             rate: entry["rate"].as_f64(),
             lag_seconds: entry["lag_seconds"].as_f64(),
             lag_records: text(&entry["lag_records"]),
@@ -131,11 +146,17 @@ impl Step {
             };
         }
         let clients = entry["connections"].as_u64().unwrap_or(0);
+        let (state, condition) = match clients {
+            0 => ("no clients", Condition::Running),
+            _ if entry["behind"] == true => ("behind", Condition::Degraded),
+            _ => ("connected", Condition::Running),
+        };
         Self {
+            condition,
             rate: entry["rate"].as_f64().filter(|_| clients > 0),
             lag_records: text(&entry["slowest_clients"][0]["lag"]),
             clients: Some(clients),
-            ..Self::new(Kind::Stream, name, if clients > 0 { "connected" } else { "no clients" })
+            ..Self::new(Kind::Stream, name, state)
         }
     }
 
@@ -157,6 +178,7 @@ impl Step {
         match self.state.as_str() {
             "failed" => format!("{kind} {name} has failed"),
             state if self.is_halted || state == "behind" => format!("{kind} {name} is {state}"),
+            _ if let Some(defect) = self.defect => format!("{kind} {name} has {defect}"),
             _ => format!("{kind} {name} needs attention"),
         }
     }
