@@ -130,6 +130,14 @@ worker.connectors_interval_ms = 100"""
         self.save(page)
         self.assert_sends(path, "/second", "p@ss/%41")
 
+    def test_weaker_tls_gets_the_stored_password_only_with_consent(self):
+        Shop("weakened").capture(self.server, {"database.sslmode": "prefer"})
+        page = self.open("connectors/weakened/edit")
+        preview(page, {"database.sslmode": "disable"})
+        expect(page.locator("#checks")).to_contain_text("You changed database.sslmode and kept database.password.")
+        press(page, "Send the secrets and check")
+        self.save(page)
+
     def assert_sends(self, connector, path, password):
         self.server.rest("POST", f"/highwater/v1/connectors/{connector}/test", {})
         request = self.receiver.requests[-1]

@@ -27,6 +27,26 @@ const ADDRESS_ENDINGS: [&str; 11] = [
     "warehouse",
 ];
 
+/// The lower-case endings of the keys that decide whether a connection is encrypted, and which
+/// server is trusted with the credentials.
+const TLS_ENDINGS: [&str; 12] = [
+    ".sslmode",
+    ".ssl.mode",
+    ".encrypt",
+    ".sslrootcert",
+    ".sslcrl",
+    ".tls.ca",
+    ".truststore",
+    ".truststore.location",
+    ".truststore.path",
+    ".trustservercertificate",
+    ".hostnameincertificate",
+    ".wallet.location",
+];
+
+/// The TLS modes that verify both the server's certificate and its name.
+const STRICTEST_MODES: [&str; 3] = ["verify-full", "verify_identity", "strict"];
+
 /// Returns the configuration that results from a patch.
 pub(crate) fn patched(mut properties: Properties, patch: &Patch) -> Properties {
     for (key, value) in patch {
@@ -46,6 +66,21 @@ pub(crate) struct Change {
     after: Option<String>,
 }
 
+impl Change {
+    fn names_server(&self) -> bool {
+        ADDRESS_ENDINGS.contains(&self.key.rsplit('.').next().unwrap_or_default())
+    }
+
+    /// Returns true unless the change leaves TLS alone, or chooses its strictest mode.
+    fn may_weaken_tls(&self) -> bool {
+        let key = self.key.to_ascii_lowercase();
+        let after = self.after.as_deref().unwrap_or_default().trim().to_ascii_lowercase();
+        let is_strictest = STRICTEST_MODES.contains(&after.as_str())
+            && (key.ends_with("mode") || key.ends_with(".encrypt"));
+        TLS_ENDINGS.iter().any(|ending| key.ends_with(ending)) && !is_strictest
+    }
+}
+
 /// The difference that a patch makes.
 #[derive(Debug, Serialize)]
 pub(crate) struct Difference {
@@ -54,7 +89,7 @@ pub(crate) struct Difference {
     changes: Vec<Change>,
     /// The keys of either configuration whose whole value is a secret.
     secret_keys: Vec<String>,
-    /// The changed keys that name a server.
+    /// The changed keys that name a server, or that may let another server pose as it.
     new_addresses: Vec<String>,
     /// The keys whose stored secrets, or references to secrets, the patch keeps.
     kept_secrets: Vec<String>,
@@ -79,8 +114,7 @@ impl Difference {
         };
         let changes: Vec<_> = patch.keys().filter(|key| !is_kept(key)).map(change).collect();
         let is_new_address = |change: &&Change| {
-            let ending = change.key.rsplit('.').next().unwrap_or_default();
-            ADDRESS_ENDINGS.contains(&ending) && change.before != change.after
+            (change.names_server() || change.may_weaken_tls()) && change.before != change.after
         };
         let refers_in_url = |value: &String| is_connection_string(value) && has_reference(value);
         let keeps_secret = |(key, value): &(&String, &String)| {
@@ -121,6 +155,19 @@ mod tests {
         assert_eq!(moved.new_addresses, ["database.hostname"]);
         assert_eq!(moved.kept_secrets, ["database.password", "registry.url"]);
         assert_eq!(moved.changes.len(), 1);
+    }
+
+    #[test]
+    fn weaker_tls_counts_as_a_new_address() {
+        for (key, value, is_listed) in [
+            ("database.sslmode", "disable", true),
+            ("driver.trustServerCertificate", "true", true),
+            ("database.sslrootcert", "other.pem", true),
+            ("database.sslmode", "verify-full", false),
+            ("database.sslcert", "client.pem", false),
+        ] {
+            assert_eq!(!difference(&[(key, value)]).new_addresses.is_empty(), is_listed, "{key}");
+        }
     }
 
     #[test]
