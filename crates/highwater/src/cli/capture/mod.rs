@@ -258,7 +258,16 @@ pub(super) async fn checked_config(
             finding["code"] == "SOURCE_SILENT"
                 || output::plain(&finding["what"]).contains(LOCK_TIMEOUT)
         };
+        let old_list = stored.map(|stored| &stored[EXCLUDED_COLUMNS]);
+        let has_new_list = plan.excludes_columns && old_list != Some(&config[EXCLUDED_COLUMNS]);
         if findings.extract_if(.., is_busy).count() > 0 {
+            // The task only warns of a mistyped column, and captures it.
+            if has_new_list {
+                let what =
+                    "the source is busy, so the names of the excluded columns cannot be confirmed";
+                return Err(CliError::unchanged(Exit::Failed, "SOURCE_SILENT", what)
+                    .remedy(format!("wait until its locks or its load have ended, then {RETRY}")));
+            }
             output::note("warning  the source is busy; the connector checks it when it starts");
         }
         // A running connector only warns of these, but a mistyped list would stop capturing tables.
@@ -268,8 +277,6 @@ pub(super) async fn checked_config(
             };
             findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
         }
-        let old_list = stored.map(|stored| &stored[EXCLUDED_COLUMNS]);
-        let has_new_list = plan.excludes_columns && old_list != Some(&config[EXCLUDED_COLUMNS]);
         if has_new_list {
             reject_unmatched_columns(&mut findings, &output::plain(&config[EXCLUDED_COLUMNS]));
         }

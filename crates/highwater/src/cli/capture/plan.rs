@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::cli::args::capture::CaptureArguments;
 use crate::cli::connector::configs::patched;
-use crate::cli::endpoint::Endpoint;
+use crate::cli::endpoint::{Endpoint, connector_only};
 use crate::error::{CliError, Exit};
 use crate::server::Plugins;
 
@@ -110,6 +110,9 @@ impl Plan {
         let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
         let excludes_columns = !request.exclude_columns.is_empty();
         if excludes_columns {
+            if connector_only(request.url) == Some("Oracle") {
+                return Err(unconfirmable_columns());
+            }
             if set.contains_key(EXCLUDED_COLUMNS) {
                 let what = format!("--exclude-columns cannot be combined with {EXCLUDED_COLUMNS}");
                 return Err(CliError::usage(what).remedy("omit one of them"));
@@ -229,6 +232,17 @@ pub(crate) fn table_lists(
     }
     let lists = form.table_settings(database, tables).into_iter();
     Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
+}
+
+/// The Oracle source reports a mistyped column only after its start, when the values are captured.
+fn unconfirmable_columns() -> CliError {
+    CliError::usage(
+        "the names of Oracle columns cannot be confirmed before the start, so a mistyped one would be captured",
+    )
+    .remedy(format!(
+        "leave out the whole table; or copy the names from ALL_TAB_COLUMNS into the connector's setting \
+         {EXCLUDED_COLUMNS}, as OWNER.TABLE.COLUMN"
+    ))
 }
 
 /// Converts `--exclude-columns` to a list of regular expressions. `table_pattern` converts a table's
@@ -374,6 +388,12 @@ mod tests {
         for flags in [&["t."][..], &[".a"], &["t.a", "--set", "column.exclude.list=x"]] {
             assert!(plan(&[&["postgres://u@h/d", "--exclude-columns"], flags].concat()).is_err());
         }
+    }
+
+    #[test]
+    fn columns_that_cannot_be_confirmed_are_rejected() {
+        let error = plan(&["oracle://u@h/d", "--exclude-columns", "t.a"]).err().unwrap();
+        assert!(error.what.contains("cannot be confirmed"), "{}", error.what);
     }
 
     #[test]
