@@ -105,12 +105,18 @@ class NewConnector(ConsoleTest):
         button(page, "Check and create").click()
         expect(page.locator("#notice")).to_have_text("The connector was created.")
         self.wait_for_record(shop.name, "first")
+        self.assert_accessible(page)
+        button(page, "Create a stream").press("Enter")
+        expect(page.locator("#notice")).to_have_text("The stream was created.")
+        self.assertIn("first", self.server.shell(f"highwater stream tail {shop.name} --begin earliest --count 2"))
 
     def test_the_form_works_without_javascript_and_never_returns_a_password(self):
         shop = Shop("plain")
         page = self.fill(shop, java_script_enabled=False)
         page.get_by_label("database.password").fill("a-wrong-password")
-        page.get_by_label("Other settings").fill("database.password=another-wrong-password")
+        page.get_by_label("Other settings").fill(
+            "database.password=another-wrong-password\nsome.url=postgres://u:third-wrong-password@127.0.0.1:1/d"
+        )
         button(page, "Check and create").click()
         expect(page.locator("#result")).to_contain_text("The connector was not created.")
         expect(page.get_by_label("database.dbname")).to_have_value(shop.name)

@@ -3,6 +3,7 @@
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use highwater_access::{Operation, Resource};
+use highwater_connector::{is_connection_string, url_passwords};
 use highwater_worker::is_suspect;
 use serde_json::{Map, Value, json};
 
@@ -33,19 +34,26 @@ pub(super) async fn form(visit: Visit) -> Page {
     render(&visit, StatusCode::OK, Value::Null).await
 }
 
+fn has_password(value: &str) -> bool {
+    is_connection_string(value) && !url_passwords(value).is_empty()
+}
+
 /// Renders the new-connector form, filled in with the submitted values except secrets.
 async fn render(visit: &Visit, status: StatusCode, result: Value) -> Page {
     let definitions = visit.get(&plugin_path(visit)).await?;
     let field = |key: &Value| {
         let name =
             key["name"].as_str().filter(|it| !WITHOUT_FIELD.contains(it) && !it.contains('<'))?;
-        let typed = (key["type"] != "PASSWORD").then(|| visit.field(&format!("{KEY_FIELD}{name}")));
+        let typed = Some(visit.field(&format!("{KEY_FIELD}{name}")))
+            .filter(|typed| key["type"] != "PASSWORD" && !has_password(typed));
         (key["required"] == true || key["importance"] == "HIGH" || name == WITH_FIELD)
             .then(|| json!({ "key": key, "typed": typed }))
     };
     let is_secret = |line: &str| {
-        let name = line.split('=').next().unwrap_or_default().trim();
+        let (name, value) = line.split_once('=').unwrap_or((line, line));
+        let name = name.trim();
         is_suspect(name)
+            || has_password(value)
             || items(&definitions).iter().any(|it| it["name"] == name && it["type"] == "PASSWORD")
     };
     let more: Vec<_> = visit.field("more").lines().filter(|line| !is_secret(line)).collect();
@@ -81,8 +89,9 @@ fn config(fields: &Map<String, Value>) -> Result<Map<String, Value>, usize> {
 
 pub(super) async fn submit(visit: Visit) -> Page {
     match check_and_create(&visit).await {
-        Ok(Outcome::Created(name)) => {
-            let page = format!("/console/connectors/{}?done=create", segment(&name));
+        Ok(Outcome::Created { name, trail }) => {
+            let mut page = format!("/console/connectors/{}?done=create", segment(&name));
+            page.extend(trail.map(|trail| format!("&trail={}", segment(&trail))));
             Ok(Redirect::to(&page).into_response())
         }
         Ok(Outcome::Checked(result)) => render(&visit, StatusCode::OK, result).await,
@@ -92,7 +101,20 @@ pub(super) async fn submit(visit: Visit) -> Page {
 
 enum Outcome {
     Checked(Value),
-    Created(String),
+    Created { name: String, trail: Option<String> },
+}
+
+/// Returns the trail that a database source writes. `checked` is the validation of its `config`.
+fn trail_of(config: &Map<String, Value>, checked: &Value) -> Option<String> {
+    let has_routing =
+        items(&checked["configs"]).iter().any(|it| it["value"]["name"] == "topic.routing");
+    let prefix = ["topic.prefix", "cdc.topic.prefix"].into_iter().find_map(|key| config.get(key));
+    let is = |key: &str, value: &str| {
+        config.get(key).map(|given| plain(given).trim().eq_ignore_ascii_case(value))
+    };
+    let is_trail =
+        is("topic.routing", "trail").unwrap_or(is("debezium.defaults", "true") != Some(true));
+    prefix.filter(|_| has_routing && is_trail).map(|it| plain(it).trim().to_owned())
 }
 
 async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
@@ -123,7 +145,7 @@ async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
     }
     let body = json!({ "name": config.get("name"), "config": config });
     let created = visit.call(Method::POST, "/connectors", Some(body)).await?;
-    Ok(Outcome::Created(plain(&created["name"])))
+    Ok(Outcome::Created { name: plain(&created["name"]), trail: trail_of(&config, &checked) })
 }
 
 #[cfg(test)]
