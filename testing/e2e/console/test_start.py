@@ -3,6 +3,8 @@
 import json
 import os
 import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from testing.e2e.console.console_test import (
@@ -55,8 +57,11 @@ def untick(page, name):
 
 def choose(page, kind):
     tab_to(page, page.get_by_role("radio", checked=True))
-    while not page.get_by_role("radio", name=kind).is_checked():
+    for _ in range(page.get_by_role("radio").count()):
+        if page.get_by_role("radio", name=kind).is_checked():
+            return
         page.keyboard.press("ArrowDown")
+    raise AssertionError(f"{kind} cannot be chosen by keyboard")
 
 
 class GuidedStart(ConsoleTest):
@@ -321,6 +326,34 @@ class GuidedStart(ConsoleTest):
         self.assertIn("has expired", page.request.post("start", form=form | {"draft": "other"}).text())
         press(page, "Check")
         expect(page.locator("#command")).to_contain_text("--exclude-columns public.customers.card")
+
+    def test_the_history_of_the_browser_returns_to_a_step_with_its_choices(self):
+        page = self.to_destination(shop_with_cards("revisited"), "A stream")
+        page.go_back()
+        expect(page.get_by_role("checkbox", name="card text")).not_to_be_checked()
+        press(page, "Continue")
+        page.reload()
+        expect(fact(page.locator("#choices"), "Columns left out")).to_have_text("public.customers.card")
+        self.assert_no_password(page)
+
+    def test_a_second_request_cannot_take_over_a_pipeline_that_is_being_created(self):
+        shop, may_answer = Shop("doubled"), threading.Event()
+        self.addCleanup(may_answer.set)
+        self.receiver.respond = lambda _: may_answer.wait() and 200
+        hook = {"type": "webhook", "url": f"{self.receiver.origin}/hooks"}
+        request = {"source": url(shop.name), "name": shop.name, "destination": hook}
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(self.server.rest, "POST", PIPELINES, request)
+            try:
+                wait_until("the source exists", lambda: shop.name in self.server.rest("GET", "/connectors"))
+                self.assertIn("still creating", self.refusal("", **request))
+            finally:
+                may_answer.set()
+            self.assertIn("signing_secret", first.result())
+
+    def test_oracle_columns_are_not_excluded_without_confirmation(self):
+        source = self.closed.replace("http://", "oracle://u:p@") + "/d"
+        self.assertIn("cannot be confirmed", self.refusal("", source=source, exclude_columns=["t.crad"]))
 
     def test_a_mysql_source_lists_its_own_database_and_leaves_out_a_column(self):
         database = mysql.Database()

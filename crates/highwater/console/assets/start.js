@@ -18,6 +18,13 @@ document.addEventListener("submit", (event) => {
   else showBusy(true, event.submitter?.dataset.busy ?? "");
 });
 
+// The answer to a POST cannot be revisited, so the browser's history gets the address of its step.
+const [draft, step] = ["draft", "step"].map((name) =>
+  document.querySelector(`.start [name=${name}]`)?.getAttribute("value"),
+);
+const address = new URLSearchParams({ draft: draft ?? "done", step: step ?? "" });
+if (draft !== "") history.replaceState(null, "", `?${address}`);
+
 // The browser's Back button can restore the page as it was left.
 addEventListener("pageshow", () => showBusy(false, ""));
 
@@ -35,5 +42,11 @@ document.addEventListener("change", ({ target }) => {
 
 // A success and a command describe the choices that were checked, not the ones on the page now.
 document.addEventListener("input", () => {
-  for (const outdated of document.querySelectorAll("#result > .good, #command")) outdated.remove();
+  for (const outdated of document.querySelectorAll("#webhook-test.good, #command")) outdated.remove();
+  const passed = document.querySelector("#result > .banner.good");
+  if (!(passed instanceof HTMLElement)) return;
+  // The banner keeps its height, so that the checkboxes below it do not move under the pointer.
+  passed.style.minHeight = `${passed.offsetHeight}px`;
+  passed.classList.replace("good", "note");
+  passed.textContent = "The choices have changed since the check.";
 });

@@ -1,4 +1,4 @@
-//! Vets the database URLs of a request, and separates their passwords from them.
+//! Validates the database URLs of a request, and separates their passwords from them.
 //!
 //! On the command line, a URL may refer to its user's files. A request must not reach the server's.
 
@@ -42,7 +42,7 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Vets a source's URL. `password` applies if the URL has none.
+    /// Validates a source's URL. `password` applies if the URL has none.
     pub(super) fn source(url: &str, password: &str, host: &CommandHost) -> Result<Self, CliError> {
         let form = url_form(url, host.plugins)?;
         let variable = form.password_variable();
@@ -64,7 +64,7 @@ impl Login {
         })
     }
 
-    /// Vets a target database's URL. `password` applies if the URL has none.
+    /// Validates a target database's URL. `password` applies if the URL has none.
     pub(super) fn target(
         url: &str,
         password: &str,

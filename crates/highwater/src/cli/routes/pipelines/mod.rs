@@ -1,7 +1,7 @@
 //! The routes below `/highwater/v1/pipelines`, which check and create a pipeline by running
 //! `highwater capture` or `highwater replicate`.
 //!
-//! `request` turns a request into the command's arguments, `logins` vets its database URLs,
+//! `request` turns a request into the command's arguments, `logins` validates its database URLs,
 //! `catalog` lists the source's tables, and `names` finds what exists under a pipeline's name.
 
 mod catalog;
@@ -78,12 +78,16 @@ async fn perform(api: &Api, mut invocation: Invocation, action: Action) -> Resul
     invocation.print_warnings();
     let is_named = !invocation.request.name.is_empty();
     let name = plan(&invocation)?.name;
+    // Reserved before it is found free, so that no other request creates it in between.
+    let _reservation =
+        (action == Action::Create).then(|| names::Reservation::new(&name)).transpose()?;
     invocation.request.name = match is_named {
         true => names::require_free(api, &name).await.map(|()| name)?,
         false => names::first_free(api, &name).await?,
     };
     hosted::report("name", json!(invocation.request.name));
     if action == Action::Inspect {
+        hosted::report("source", json!(invocation.source.shown));
         return inspect(api, &mut invocation).await;
     }
     hosted::report("command", json!(invocation.command_line()));

@@ -3,6 +3,9 @@
 //! The commands resume and change an existing pipeline. These routes only create new ones, because
 //! an existing trail can hold the tables and columns that the request leaves out.
 
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::cli::api::Api;
@@ -15,6 +18,30 @@ use crate::output::items;
 
 /// The highest number that is appended to a taken name.
 const MAX_SUFFIX: usize = 20;
+
+/// The names of the pipelines that this server is creating.
+static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// Keeps a second request from creating a pipeline of the same name. Its command would adopt the
+/// first one's connectors, and replace their excluded columns and their destination.
+pub(super) struct Reservation(String);
+
+impl Reservation {
+    pub(super) fn new(name: &str) -> Result<Self, CliError> {
+        if RESERVED.lock().insert(name.to_owned()) {
+            return Ok(Self(name.to_owned()));
+        }
+        let what = format!("an earlier request is still creating the pipeline {name}");
+        Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
+            .remedy("look for it in the overview, or choose another name"))
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        RESERVED.lock().remove(&self.0);
+    }
+}
 
 /// A connector, a stream or a topic.
 #[derive(Serialize)]
@@ -59,7 +86,9 @@ pub(super) async fn require_free(api: &Api, name: &str) -> Result<(), CliError> 
         return Ok(());
     }
     let what = format!("the name {name} is in use, by {}", listed(&parts));
-    Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy("choose another name"))
+    Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(
+        "choose another name; if these remain from an interrupted start, resume or delete them",
+    ))
 }
 
 /// Returns `name`, or else the first of `name_2`, `name_3` and so on that is free.

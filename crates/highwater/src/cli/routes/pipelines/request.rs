@@ -54,7 +54,7 @@ enum Kind {
     Iceberg,
 }
 
-/// The destination after its URL has been vetted.
+/// The destination after its URL has been validated.
 enum Target {
     Stream,
     Webhook(String),

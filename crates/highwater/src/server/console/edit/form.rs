@@ -14,6 +14,9 @@ use crate::server::console::visit::text;
 /// The keys that identify a connector, and so cannot be edited.
 const FIXED: [&str; 2] = ["name", "connector.class"];
 
+/// The keys that are edited most often, and so are shown even if they are not set.
+const PROMINENT: [&str; 2] = ["table.include.list", "column.exclude.list"];
+
 /// The masked password of a URL.
 const URL_MASK: &str = ":********@";
 
@@ -142,6 +145,7 @@ fn field(plan: &Value, definitions: &Value, key: &str, has_focus: bool) -> Value
         "problems": problems,
         "has_focus": has_focus,
         "is_main": has_focus || !stored.is_null() || change.is_some() || !problems.is_empty()
+            || PROMINENT.contains(&key)
             || is_password && definition["importance"] == "HIGH",
         "is_secret": is_secret,
         "is_stored": !stored.is_null(),

@@ -24,7 +24,7 @@ const ICEBERG_SECRETS: [&str; 5] = [
     "ICEBERG_CREDENTIAL",
 ];
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Step {
     #[default]
     Source,
@@ -52,6 +52,8 @@ pub(super) struct Draft {
     urls: BTreeMap<&'static str, String>,
     secrets: BTreeMap<&'static str, String>,
     name: String,
+    /// The source's URL as the server has understood it, without its password.
+    source: String,
     /// The source's tables. Null if they cannot be listed, and their names are typed instead.
     catalog: Arc<Value>,
     /// The chosen tables. `None` means all, including those that are created later.
@@ -145,6 +147,9 @@ impl Draft {
         if let Some(name) = answer["name"].as_str() {
             name.clone_into(&mut self.name);
         }
+        if let Some(source) = answer["source"].as_str() {
+            source.clone_into(&mut self.source);
+        }
         let Some(catalog) = answer.get("tables") else { return false };
         self.catalog = Arc::new(catalog.clone());
         true
@@ -211,6 +216,8 @@ impl Draft {
             "urls": urls,
             "secrets": self.secrets.keys().collect::<Vec<_>>(),
             "name": self.name,
+            "source": self.source,
+            "is_oracle": self.source.to_ascii_lowercase().trim_start_matches("jdbc:").starts_with("oracle:"),
             "catalog": if self.step == Step::Tables { self.ticked_catalog() } else { Value::Null },
             "tables": self.tables,
             "excluded_columns": self.effective_exclusions(),

@@ -40,10 +40,6 @@ fn is_allowed(visit: &Visit) -> bool {
     visit.pass.allows(Operation::ClusterAction, Resource::Cluster)
 }
 
-async fn form(visit: Visit) -> Response {
-    render(&visit, "", &Draft::default(), Feedback::default())
-}
-
 /// The outcome of a submission, as the page shows it.
 #[derive(Default)]
 struct Feedback {
@@ -67,6 +63,17 @@ fn render(visit: &Visit, id: &str, draft: &Draft, feedback: Feedback) -> Respons
         "is_allowed": is_allowed(visit),
     });
     visit.page(template, &data)
+}
+
+/// Shows the first step, or the step of a draft that the browser's history names. Changes nothing.
+async fn form(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) -> Response {
+    let id = visit.field("draft");
+    let Some(mut draft) = drafts.find(id, &visit.owner, Instant::now()) else {
+        let notice = (!id.is_empty()).then_some(EXPIRED);
+        return render(&visit, "", &Draft::default(), Feedback { notice, ..Feedback::default() });
+    };
+    draft.step = draft.step.min(Step::named(visit.field("step")));
+    render(&visit, id, &draft, Feedback::default())
 }
 
 async fn submit(Extension(drafts): Extension<Arc<Drafts<Draft>>>, visit: Visit) -> Page {

@@ -29,6 +29,33 @@ const PHRASES: [(&str, &str); 13] = [
 
 const ENTER_PASSWORD: &str = "enter the password, and check again";
 
+/// The connector's settings that a finding's remedy names, and their places in the form.
+const SETTINGS: [(&str, &str); 6] = [
+    ("database.hostname and database.port", "the URL's host and port"),
+    ("database.user", "the URL's user"),
+    ("database.password", "the password"),
+    ("database.dbname", "the URL's database name"),
+    ("database.sslmode", "the URL's sslmode"),
+    ("database.ssl.mode", "the URL's ssl-mode"),
+];
+
+const CHECK_ADDRESS: &str =
+    "check the URL's scheme, host and port, and that the Highwater server can reach the database";
+
+/// Returns a finding's remedy for somebody who has entered a URL instead of settings.
+fn remedy_of(finding: &Value) -> String {
+    let remedy = reworded(finding["do"].as_str().unwrap_or_default());
+    if remedy.is_empty() && plain(&finding["code"]).ends_with("_CONNECTION") {
+        return CHECK_ADDRESS.to_owned();
+    }
+    // "KEY=VALUE" is part of a command, which must stay as it is.
+    let applies = |(key, _): &&(&str, &str)| !remedy.contains(&format!("{key}="));
+    let settings = SETTINGS.iter().filter(applies);
+    settings.fold(remedy.clone(), |text, (key, place)| {
+        text.replace(&format!("cdc.{key}"), key).replace(key, place)
+    })
+}
+
 fn reworded(text: &str) -> String {
     PHRASES.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
 }
@@ -50,7 +77,9 @@ pub(super) fn for_page(answer: Value, is_failure: bool) -> Value {
     let is_busy = |note: &Value| plain(&note["text"]).starts_with("the source is busy");
     answer["is_unconfirmed"] = items(&answer["notes"]).iter().any(is_busy).into();
     for finding in answer["findings"].as_array_mut().into_iter().flatten() {
-        finding["do"] = reworded(&plain(&finding["do"])).into();
+        finding["do"] = remedy_of(finding).into();
+        // The subject is a connector that the user has not named yet.
+        finding["subject"] = "Source database".into();
     }
     if is_failure {
         let text = |name: &str| answer[name].as_str().unwrap_or_default();
@@ -79,6 +108,14 @@ mod tests {
         let notes = ["warning  the source is busy; the connector checks it when it starts"];
         assert_eq!(for_page(json!({ "notes": notes }), false)["is_unconfirmed"], true);
         assert_eq!(for_page(json!({}), false)["is_unconfirmed"], false);
+    }
+
+    #[test]
+    fn a_remedy_names_the_parts_of_the_url() {
+        let remedy = |text: &str| remedy_of(&json!({ "code": "MYSQL_CONNECTION", "do": text }));
+        assert_eq!(remedy("check database.user"), "check the URL's user");
+        assert_eq!(remedy("set database.sslmode=require"), "set database.sslmode=require");
+        assert_eq!(remedy(""), CHECK_ADDRESS);
     }
 
     #[test]

@@ -68,8 +68,26 @@ pub(super) async fn submit(visit: Visit) -> Page {
     }
     match editor.save().await {
         Ok(page) => Ok(Redirect::to(&page).into_response()),
-        Err(failure) => editor.render(Some(failure)).await,
+        Err(failure) => editor.render(Some(for_form(failure))).await,
     }
+}
+
+/// Replaces the advice that the stream API gives its clients with advice for the form.
+fn for_form(mut failure: Failure) -> Failure {
+    let remedy = match failure.error["code"].as_str() {
+        Some("stream_exists") => Some("choose another name, or edit that stream"),
+        Some("configuration_invalid") => Some("correct the form, and save again"),
+        Some("trail_missing") => {
+            Some("choose another trail, or try again when its source connector has started")
+        }
+        Some("stream_name_invalid") => None,
+        _ => return failure,
+    };
+    failure.error["kept"] = "nothing was changed".into();
+    if let Some(remedy) = remedy {
+        failure.error["do"] = remedy.into();
+    }
+    failure
 }
 
 impl Editor<'_> {
