@@ -85,7 +85,7 @@ class Instance(Server):
         """Returns a connector's state, sentence and numbers."""
         return self.rest("GET", f"/highwater/v1/connectors/{name}/overview")
 
-    def config(self, name: str) -> Any:
+    def connector_config(self, name: str) -> Any:
         """Returns a connector's configuration."""
         return self.rest("GET", f"/connectors/{name}/config")
 

@@ -95,7 +95,7 @@ worker.connectors_interval_ms = 100"""
         name = "<i>\"a\" & 'b' #?%20/é"
         path = "%3Ci%3E%22a%22%20%26%20%27b%27%20%23%3F%2520%2F%C3%A9"
         self.server.create(name, hook | odd)
-        before = self.server.config(path)
+        before = self.server.connector_config(path)
         page = self.open(f"connectors/{path}/configuration", java_script_enabled=False)
         link(page, "Change the settings").press("Enter")
         preview(page, {})
@@ -108,7 +108,7 @@ worker.connectors_interval_ms = 100"""
         self.assertNotIn("a-new-secret", page.content())
         self.save(page)
         del before["http.headers.X-Old"]
-        self.assertEqual(self.server.config(path), before | {"http.headers.X-New": "********"})
+        self.assertEqual(self.server.connector_config(path), before | {"http.headers.X-New": "********"})
         self.assertEqual({key: before[key] for key in odd}, odd)
         self.assert_sends(path, "/first", "in-the-url")
 
@@ -122,7 +122,8 @@ worker.connectors_interval_ms = 100"""
         fields = {it: page.locator(f"#preview [name={it}]").input_value() for it in ("csrf", "draft")}
         page.request.post(f"connectors/{path}/edit", form=fields | {"action": "save"})
         self.assertNotIn(
-            "/second", [it.path for it in self.receiver.requests] + [self.server.config(path)["http.url"][-7:]]
+            "/second",
+            [it.path for it in self.receiver.requests] + [self.server.connector_config(path)["http.url"][-7:]],
         )
         press(page, "Send the secrets and check")
         expect(page.locator("#checks")).to_contain_text("the target accepted the connection")
@@ -160,7 +161,7 @@ worker.connectors_interval_ms = 100"""
         expect(page.locator("#warnings")).to_contain_text("any longer: public.orders.card.")
         expect(page.locator("#warnings")).to_contain_text("a snapshot of that table starts")
         link(page, "Cancel").press("Enter")
-        self.assertEqual({key: self.server.config("hidden")[key] for key in lists}, lists)
+        self.assertEqual({key: self.server.connector_config("hidden")[key] for key in lists}, lists)
 
     def test_the_preview_logs_in_to_a_target_and_leaves_it_unchanged(self):
         target = Shop("edited_target")

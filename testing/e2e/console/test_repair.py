@@ -3,7 +3,7 @@
 import json
 import re
 
-from testing.e2e.console.console_test import PHONE, ConsoleTest, Shop, button, expect, fact, link
+from testing.e2e.console.console_test import PHONE, ConsoleTest, Shop, activate, button, expect, fact, link
 from testing.support.http_sink import Receiver, Response
 from testing.support.waiting import wait_until
 
@@ -29,19 +29,11 @@ def actions(page):
 class RepairTest(ConsoleTest):
     users = {"operator": "--role operate"}
 
-    def activate(self, page, target):
-        with page.expect_navigation() as navigation:
-            target.press("Enter")
-        return navigation.value.status
-
     def assert_words_are_whole(self, page):
         size = page.viewport_size
         page.set_viewport_size(PHONE)
         self.assertEqual(page.evaluate(BROKEN_WORDS), [])
         page.set_viewport_size(size)
-
-    def config(self, name):
-        return self.server.rest("GET", f"/connectors/{name}/config")
 
 
 class Sources(RepairTest):
@@ -57,7 +49,7 @@ class Sources(RepairTest):
         expect(button(page, "Skip this row…")).to_be_disabled()
         expect(page.locator(".actions")).to_contain_text("Needs the role admin.")
         page.goto(".")
-        self.activate(page, link(page, "Skip this row…"))
+        activate(page, link(page, "Skip this row…"))
         expect(button(page, "Skip the row")).to_be_disabled()
         form = page.locator("#repair").evaluate("form => Object.fromEntries(new FormData(form))")
         self.assertEqual(page.request.post("connectors/skips/repair", form=form).status, 403)
@@ -67,32 +59,32 @@ class Sources(RepairTest):
         expect(actions(page)).to_have_text(labels)
         self.assert_words_are_whole(page)
         self.assert_accessible(page)
-        self.activate(page, actions(page).first)
+        activate(page, actions(page).first)
         expect(page.locator("#repair .banner pre")).to_contain_text("highwater topic set skips max.message.bytes=")
         expect(fact(page, "Now")).to_have_text("20000")
-        self.activate(page, link(page, "Cancel"))
-        self.activate(late, link(late, "Set errors.tolerance to all…"))
+        activate(page, link(page, "Cancel"))
+        activate(late, link(late, "Set errors.tolerance to all…"))
 
-        self.activate(page, link(page, "Skip this row…"))
+        activate(page, link(page, "Skip this row…"))
         page.get_by_label("Reason").fill("é" * 150)
-        self.assertEqual(self.activate(page, button(page, "Skip the row")), 400)
+        self.assertEqual(activate(page, button(page, "Skip the row")), 400)
         expect(page.get_by_label("Reason")).to_have_value("é" * 150)
         page.get_by_label("Reason").fill("sent by <mail>")
-        self.activate(page, button(page, "Skip the row"))
+        activate(page, button(page, "Skip the row"))
         expect(page.locator("#repaired")).to_be_focused()
         self.wait_for_record("skips", "after the large row")
         self.wait_for_record("skips", "sent by <mail>")
 
-        self.assertEqual(self.activate(late, button(late, "Apply the change")), 409)
+        self.assertEqual(activate(late, button(late, "Apply the change")), 409)
         expect(fact(late, "Code")).to_have_text("CONSOLE_REMEDY_STALE")
-        self.assertNotIn("errors.tolerance", self.config("skips"))
+        self.assertNotIn("errors.tolerance", self.server.connector_config("skips"))
 
     def test_a_rejected_login_leads_to_the_password(self):
         self.server.create("login", Shop("login").config | {"database.password": "wrong"})
         self.wait_for_state("login", "failed")
         page = self.open("connectors/login")
         expect(actions(page).first).to_have_text("Edit database.password")
-        self.activate(page, actions(page).first)
+        activate(page, actions(page).first)
         expect(page.locator("input[type=password]:focus")).to_have_attribute("name", re.compile(r"database\.password"))
 
     def test_an_edit_of_the_offset_goes_through_its_plan(self):
@@ -105,12 +97,12 @@ class Sources(RepairTest):
         page = self.open("connectors/overtaken")
         expect(actions(page)).to_have_text(["Plan to start over…", "Plan the move…"])
 
-        self.activate(page, actions(page).last)
+        activate(page, actions(page).last)
         expect(page.locator("#plan .lead")).to_contain_text(end)
         expect(page.get_by_label("Reason")).to_have_value("left out")
         page.get_by_label("Type the connector's name").fill("overtaken")
         page.get_by_label("to accept the loss").fill(end)
-        self.activate(page, button(page, "Move the position"))
+        activate(page, button(page, "Move the position"))
         shop.insert("later")
         self.wait_for_record("overtaken", "later")
         self.assertNotIn('"note":"left out"', str(self.server.records("overtaken")))
@@ -128,7 +120,7 @@ class Sources(RepairTest):
 
         button(page, "Copy the SQL").press("Enter")
         shop.sql(wait_until("the SQL is copied", lambda: page.evaluate("navigator.clipboard.readText()")))
-        self.activate(page, button(page, "Restart the connector"))
+        activate(page, button(page, "Restart the connector"))
         self.wait_for_record("named", "first")
 
     def test_a_stale_table_is_read_again_from_the_doctor(self):
@@ -141,9 +133,9 @@ class Sources(RepairTest):
 
         page.goto("doctor?run=true")
         self.assert_words_are_whole(page)
-        self.activate(page, link(page, "Snapshot the table…"))
+        activate(page, link(page, "Snapshot the table…"))
         expect(page.locator("#repair li")).to_have_text(["public.orders"])
-        self.activate(page, button(page, "Start the snapshot"))
+        activate(page, button(page, "Start the snapshot"))
         self.wait_for_record("rewritten", "FIRST")
 
     def test_the_commands_of_an_error_page_can_be_copied(self):
@@ -180,54 +172,54 @@ class Webhooks(RepairTest):
         self.server.create(self.NAME, config | {"begin": "earliest"})
 
         page = self.open(f"connectors/{self.PATH}")
-        self.activate(page, link(page, "See what the receiver answered"))
+        activate(page, link(page, "See what the receiver answered"))
         expect(page.locator("#attempts tbody tr", has_text="HTTP 422").first).to_contain_text(self.ANSWER)
-        self.activate(page, button(page, "Send a test request"))
+        activate(page, button(page, "Send a test request"))
         expect(page.locator("#test")).to_contain_text("The receiver accepted the test request")
         self.assert_accessible(page)
 
-        self.activate(page, link(page, "Status"))
+        activate(page, link(page, "Status"))
         expect(actions(page)).to_have_text(["Restart the connector", "Use a dead-letter topic…"])
-        self.activate(page, actions(page).last)
+        activate(page, actions(page).last)
         self.assert_accessible(page)
-        self.assertNotIn("errors.tolerance", self.config(self.PATH))
-        self.activate(page, button(page, "Apply the change"))
+        self.assertNotIn("errors.tolerance", self.server.connector_config(self.PATH))
+        activate(page, button(page, "Apply the change"))
         expect(page.locator("#dead-letters")).to_contain_text("4 dead letters are pending")
         self.assert_hidden_from_an_operator()
         expect(self.open().locator(".verdict")).to_have_text(f"Sink {self.NAME} has dead letters.")
 
-        self.activate(page, link(page, "Review the dead letters"))
+        activate(page, link(page, "Review the dead letters"))
         letters = page.locator("#letters > form")
         expect(fact(letters, "Table")).to_have_text(["public.orders"] * 4)
         expect(fact(letters, "Cause").first).to_contain_text(re.compile("HTTP_SINK_RECORD_REJECTED.*422"))
-        self.activate(page, button(page, "Replay letter 0"))
+        activate(page, button(page, "Replay letter 0"))
         expect(page.locator("#outcome")).to_contain_text(re.compile(r"failed\s+1 letter \(id 0\).*422"))
         expect(letters).to_have_count(4)
         self.assert_accessible(page)
 
         self.receiver.respond = lambda _: 200
-        self.activate(page, button(page, "Replay letter 1"))
+        activate(page, button(page, "Replay letter 1"))
         [replayed] = self.replays()
         page.reload()
         expect(page.locator("#outcome")).to_contain_text("1 letter was no longer pending")
-        self.activate(page, button(page, "Dismiss letter 2"))
+        activate(page, button(page, "Dismiss letter 2"))
         expect(letters).to_have_count(2)
 
-        self.activate(page, button(page, "Replay all…"))
-        self.activate(page, button(page, "Replay 2 letters"))
+        activate(page, button(page, "Replay all…"))
+        activate(page, button(page, "Replay 2 letters"))
         expect(page.locator("#letters")).to_contain_text("No pending letters")
         self.assertEqual((len(self.replays()), len(set(self.replays()))), (3, 3))
-        self.activate(page, link(page, "Show resolved letters too"))
-        self.activate(page, button(page, "Replay again letter 1"))
+        activate(page, link(page, "Show resolved letters too"))
+        activate(page, button(page, "Replay again letter 1"))
         self.assertEqual(self.replays()[3:], [replayed])
 
         self.receiver.respond = lambda _: rejection
         shop.insert("bad 5")
         expect(letters).to_have_count(5)
-        self.activate(page, button(page, "Dismiss all…"))
+        activate(page, button(page, "Dismiss all…"))
         shop.insert("bad 6")
         expect(page.locator("#letters h2")).to_have_text("2 pending")
-        self.activate(page, button(page, "Dismiss 1 letter"))
+        activate(page, button(page, "Dismiss 1 letter"))
         expect(page.locator("#letters h2")).to_have_text("1 pending")
 
     def assert_hidden_from_an_operator(self):
@@ -235,7 +227,7 @@ class Webhooks(RepairTest):
         expect(button(page, "Send a test request")).to_be_disabled()
         self.assertNotIn("HTTP 422", page.content())
         page.goto(".")
-        self.assertEqual(self.activate(page, link(page, f"Review the dead letters of {self.NAME}")), 200)
+        self.assertEqual(activate(page, link(page, f"Review the dead letters of {self.NAME}")), 200)
         expect(button(page, "Replay or dismiss…")).to_be_disabled()
         form = {"csrf": page.locator("body").get_attribute("data-csrf"), "ids": "0", "verb": "dismiss", "again": "1"}
         path = f"dead-letters/{self.PATH}"
