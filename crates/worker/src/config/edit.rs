@@ -29,7 +29,9 @@ const ADDRESS_ENDINGS: [&str; 11] = [
 
 /// The lower-case endings of the keys that decide whether a connection is encrypted, and which
 /// server is trusted with the credentials.
-const TLS_ENDINGS: [&str; 12] = [
+const TLS_ENDINGS: [&str; 14] = [
+    ".channel.binding",
+    ".require.auth",
     ".sslmode",
     ".ssl.mode",
     ".encrypt",
