@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use highwater_kafka::OffsetSpec;
 use jiff::Timestamp;
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::assessment::BEHIND_SECONDS;
 use crate::kafka::Cluster;
@@ -15,9 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sets `behind` in each stream's entry. It is null if the log does not answer in time.
 pub(super) async fn mark_behind(cluster: &Cluster, streams: &mut [Value]) {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    for stream in streams {
-        let answer = tokio::time::timeout_at(deadline, is_behind(cluster, stream)).await;
+    let asked = streams.iter().map(|stream| timeout(TIMEOUT, is_behind(cluster, stream)));
+    let answers = join_all(asked).await;
+    for (stream, answer) in streams.iter_mut().zip(answers) {
         stream["behind"] = answer.ok().flatten().into();
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum Condition {
     /// A step is waiting, is behind or needs attention for another reason.
     Degraded,
     Paused,
-    /// No known source writes the topics, so nothing is known about the first step.
+    /// No known source writes the topics, or the log did not report the age of a stream's lag.
     Unknown,
     Running,
 }
@@ -149,6 +149,7 @@ impl Step {
         let (state, condition) = match clients {
             0 => ("no clients", Condition::Running),
             _ if entry["behind"] == true => ("behind", Condition::Degraded),
+            _ if entry.get("behind").is_some_and(Value::is_null) => ("unknown", Condition::Unknown),
             _ => ("connected", Condition::Running),
         };
         Self {
