@@ -165,10 +165,10 @@ class Webhooks(RepairTest):
     def test_a_rejecting_receiver_is_diagnosed_and_its_letters_are_replayed(self):
         rejection = Response(422, body=[self.ANSWER.encode()])
         self.receiver.respond = lambda request: rejection if b"bad" in request.body else 200
-        shop = Shop("hooked").capture(self.server)
+        shop = Shop("attempted").capture(self.server)
         for number in range(4):
             shop.insert(f"bad {number}")
-        config = {"connector.class": "HttpSink", "topics": "hooked", "http.url": f"{self.receiver.origin}/hooks"}
+        config = {"connector.class": "HttpSink", "topics": "attempted", "http.url": f"{self.receiver.origin}/hooks"}
         self.server.create(self.NAME, config | {"begin": "earliest"})
 
         page = self.open(f"connectors/{self.PATH}")
