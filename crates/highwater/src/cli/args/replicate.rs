@@ -61,7 +61,8 @@ pub(crate) struct ReplicateArguments {
     #[arg(long, value_delimiter = ',')]
     pub(crate) tables: Vec<String>,
     /// Columns whose values never leave the source connector, as TABLE.COLUMN or, for every table,
-    /// COLUMN, separated by commas. Key columns cannot be excluded. [default: none, or those of the earlier run]
+    /// COLUMN, separated by commas. Key columns cannot be excluded. Not available for Oracle.
+    /// [default: none, or those of the earlier run]
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     pub(crate) exclude_columns: Vec<String>,
     /// Name of the source connector and its trail. The sink is NAME-sink. [default: the source database's name]
