@@ -43,7 +43,7 @@ def postgres() -> Postgres:
     """Returns the shared PostgreSQL."""
     folder = Path(SHARED.enter_context(tempfile.TemporaryDirectory(prefix="hw-console-postgres.")))
     folder.chmod(0o755)  # PostgreSQL may run as another user.
-    server = Postgres(folder, *processes.free_ports(1), fsync="off", max_replication_slots="50")
+    server = Postgres(folder, *processes.free_ports(1), fsync="off", max_replication_slots="200")
     SHARED.callback(server.stop)
     server.start()
     server.run(f"CREATE ROLE {CAPTURE} LOGIN REPLICATION PASSWORD '{CAPTURE_PASSWORD}'", "postgres")

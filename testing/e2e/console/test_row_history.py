@@ -199,15 +199,15 @@ class Changes(HistoryTest):
         self.assertEqual(histories[0]["notes"], ["The connector skips these operations: updates, deletes."])
 
     def test_a_stale_table_has_a_warning_until_its_snapshot(self):
-        shop = shop_with("gone_stale", "CREATE TABLE items (id int PRIMARY KEY)")
+        shop = shop_with("lapsed", "CREATE TABLE items (id int PRIMARY KEY)")
         shop.capture(self.server, {"table.change.handling.mode": "warn", "slot.watch.interval.ms": "200"})
         shop.sql("ALTER TABLE orders ALTER note TYPE text USING upper(note)")
         warning = "Warning: Table public.orders is stale"
-        wait_until("the history warns", lambda: warning in self.command("gone_stale", "orders", "1"))
-        self.assertNotIn("stale", self.command("gone_stale", "items", "1"))
-        self.server.shell("highwater snapshot gone_stale public.orders --wait")
-        wait_until("the warning ends", lambda: "Warning" not in self.command("gone_stale", "orders", "1"))
-        self.assertIn("first -> FIRST", self.command("gone_stale", "orders", "1"))
+        wait_until("the history warns", lambda: warning in self.command("lapsed", "orders", "1"))
+        self.assertNotIn("stale", self.command("lapsed", "items", "1"))
+        self.server.shell("highwater snapshot lapsed public.orders --wait")
+        wait_until("the warning ends", lambda: "Warning" not in self.command("lapsed", "orders", "1"))
+        self.assertIn("first -> FIRST", self.command("lapsed", "orders", "1"))
 
     def test_a_skipped_record_is_a_gap_for_its_row_only(self):
         limit = {"errors.tolerance": "all", "producer.override.max.request.size": "20000"}
