@@ -1,7 +1,7 @@
 //! The progress of a search, and its text form, with which the next request continues. No I/O.
 //!
 //! The server keeps nothing between requests. A continuation holds no column values, only the
-//! places of the records that have them, and grants nothing: each request is authorized anew.
+//! places of the records that have them, and grants nothing: each request is authorized again.
 
 use std::collections::BTreeMap;
 
