@@ -40,6 +40,12 @@ impl Json {
         self.text.extend_from_slice(json.as_bytes());
     }
 
+    /// Appends the text that `other` is writing.
+    #[inline]
+    pub fn append(&mut self, other: &Self) {
+        self.text.extend_from_slice(&other.text);
+    }
+
     /// Appends an integer.
     #[inline]
     pub fn int(&mut self, number: i128) {

@@ -16,7 +16,7 @@ pub const ROW_ID: &str = "ROWID";
 /// Returns false for an envelope with Debezium's value formats, which ends with a `ts_ns` field.
 pub fn has_source_text(value: &[u8]) -> bool {
     let tail = &value[value.len().saturating_sub(32)..];
-    value.starts_with(br#"{"before":"#) && !tail.windows(8).any(|name| name == br#""ts_ns":"#)
+    value.starts_with(br#"{"before":"#) && !tail.array_windows().any(|name| name == br#""ts_ns":"#)
 }
 
 /// Returns the record's key if it is Oracle's ROWID, which the row images lack.

@@ -22,6 +22,10 @@ pub struct JsonEncoder {
     /// The start of the `source` block as JSON text: the version, connector and name, which are the
     /// same in every record.
     source_head: String,
+    /// The commit time of the last change, which the changes of a transaction or a snapshot share.
+    time_us: Option<i64>,
+    /// The members of the `source` block that hold `time_us`.
+    times: Json,
     /// The byte range of each column in the JSON already written for the old row, so that unchanged
     /// values can be copied. A missing column has an empty range.
     before: Vec<Range<usize>>,
@@ -37,7 +41,8 @@ impl JsonEncoder {
             serde_json::Value::from(&*format.server)
         );
         let json = format.writer();
-        Self { format, json, scratch: Scratch::default(), source_head, before: Vec::new() }
+        let (scratch, time_us, times, before) = Default::default();
+        Self { format, json, scratch, source_head, time_us, times, before }
     }
 
     /// Encodes only the `before` and `after` members of an envelope, as a JSON object.
@@ -131,7 +136,11 @@ impl JsonEncoder {
         let (json, origin) = (&mut self.json, &change.origin);
         let [before_sequence, after_sequence] = &self.format.layout(change.table).source;
         json.raw(&self.source_head);
-        times(json, origin.time_us, true);
+        if self.time_us.replace(origin.time_us) != Some(origin.time_us) {
+            self.times.discard();
+            times(&mut self.times, origin.time_us, true);
+        }
+        json.append(&self.times);
         json.raw(r#","snapshot":""#);
         json.raw(origin.snapshot_text());
         json.raw(before_sequence);

@@ -50,11 +50,14 @@ impl Iterator for Records {
 /// Converts a view into `body` to a record that shares its memory.
 fn open(body: &Bytes, view: RecordView<'_>) -> Record {
     let slice = |bytes: &[u8]| body.slice_ref(bytes);
+    // `collect` would reserve room for at least four, and most records have one.
+    let mut headers = Vec::with_capacity(view.headers.size_hint().0);
+    headers.extend(view.headers.map(|(name, value)| (slice(name), value.map(slice))));
     Record {
         offset: view.time.offset,
         timestamp: view.time.timestamp,
         key: view.key.map(slice),
         value: view.value.map(slice),
-        headers: view.headers.map(|(name, value)| (slice(name), value.map(slice))).collect(),
+        headers,
     }
 }

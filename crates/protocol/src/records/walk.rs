@@ -145,4 +145,8 @@ impl<'a> Iterator for Headers<'a> {
         self.count = self.count.checked_sub(1)?;
         self.header()
     }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.count, Some(self.count))
+    }
 }
