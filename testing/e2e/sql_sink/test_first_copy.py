@@ -75,6 +75,22 @@ class FirstCopy(SinkTest):
         self.shows("SELECT count(*), count(*) FILTER (WHERE id = 400) FROM w", "599|0")
         self.assertGreater(self.copies(), 0)
 
+    def test_the_target_rejects_a_row_while_later_ones_are_being_sent(self):
+        self.prepare(target="ALTER TABLE w ADD CHECK (id <> 210)")
+        self.source("UPDATE w SET raw = convert_to(repeat('x', 1000), 'UTF8')")
+        self.replicate({"batch.size": "200", "errors.tolerance": "all"})
+        self.shows("SELECT count(*), count(*) FILTER (WHERE id = 210) FROM w", "599|0")
+        self.assertGreater(self.copies(), 0)
+        self.assertEqual(self.task()["highwater"].get("restarts", 0), 0)
+
+    def test_a_value_that_would_be_rounded_ends_the_copy(self):
+        self.prepare(target="ALTER TABLE w ALTER price TYPE numeric(12, 1)")
+        self.source("UPDATE w SET price = CASE id WHEN 420 THEN 0.25 ELSE 1.5 END")
+        self.source("DROP TABLE t")
+        self.replicate(SMALL_BATCHES | {"errors.tolerance": "all", "schema.evolution": "none"})
+        self.shows("SELECT count(*), sum(price) FROM w", "599|898.5")
+        self.assertGreater(self.copies(), 5)
+
     def test_a_missing_privilege_is_named(self):
         self.prepare(target="REVOKE INSERT ON w FROM sink")
         self.replicate(SMALL_BATCHES)

@@ -164,8 +164,8 @@ impl Scopes<'_> {
     fn value(&self, column: &Column, text: &str) -> Result<String, Unfit> {
         let is_boolean = column.kind.is_numeric() && matches!(text, "t" | "f" | "true" | "false");
         let (mut text, source) = match is_boolean {
-            true => (text.starts_with('t').to_string(), SqlType::Boolean),
-            false => (text.to_owned(), column.kind),
+            true => (text.starts_with('t').to_string().into(), SqlType::Boolean),
+            false => (text.into(), column.kind),
         };
         fit(&mut text, (source, column.kind), self.engine, false)?;
         Ok(typed_literal(self.engine, column, &text))

@@ -30,7 +30,7 @@ pub(super) fn action(
     {
         let LogRecord { from, offset, .. } = record;
         let values = [from.topic.to_string(), from.partition.to_string(), offset.to_string()];
-        after.splice(..COORDINATES.len(), values.map(Cell::Text));
+        after.splice(..COORDINATES.len(), values.map(|text| Cell::Text(text.into())));
     }
     let missing = |image| unreadable(format!("the record has no {image} image"));
     Ok(Some(match event.operation {
@@ -97,7 +97,7 @@ fn delete(settings: &Settings, shape: &Shape, mut before: Row) -> Action {
 
 fn mark_deleted(row: &mut Row, is_deleted: bool) {
     if let Some(last) = row.last_mut() {
-        *last = Cell::Text(is_deleted.to_string());
+        *last = Cell::Text(is_deleted.to_string().into());
     }
 }
 
@@ -115,6 +115,7 @@ fn history_row(event: Event, record: &LogRecord, commit_time_us: Option<i64>) ->
         entry.unchanged,
     ];
     let mut row = after.or(before).unwrap_or_else(|| shape.empty_row());
-    row.splice(shape.fields.len().., added.map(|text| text.map_or(Cell::Null, Cell::Text)));
+    let cell = |text: Option<String>| text.map_or(Cell::Null, |text| Cell::Text(text.into()));
+    row.splice(shape.fields.len().., added.map(cell));
     row
 }

@@ -286,7 +286,7 @@ fn cells<'a>(
         row[at] = match value {
             Value::Null => Cell::Null,
             _ if placeholder.is_some_and(|it| is_placeholder(value, it)) => Cell::Missing,
-            _ => Cell::Text(text(*schema, value).ok_or_else(out_of_range)?),
+            _ => Cell::Text(text(*schema, value).ok_or_else(out_of_range)?.into()),
         };
     }
     Ok(row)

@@ -15,6 +15,7 @@ use highwater_connector::{
 use super::action::{action, remove_placeholders};
 use super::connect::{ConnectReader, envelope_op, member};
 use super::connect_value::json;
+use super::pattern::Patterns;
 use super::trail::{self, TrailReader};
 use super::{Change, Event, ParentChange};
 use crate::error::{Result, unreadable};
@@ -36,6 +37,7 @@ pub(crate) struct Decoded {
 /// envelopes and Kafka Connect values.
 #[derive(Default)]
 pub(crate) struct Decoder {
+    pub(super) patterns: Patterns,
     trail: TrailReader,
     connect: ConnectReader,
 }
@@ -76,15 +78,10 @@ impl Decoder {
         hw: Option<&Hw>,
     ) -> Result<Decoded> {
         let original = &record.original;
-        let is_raw = record.is_raw() && Self::reads_raw(original);
-        let own_format = match is_raw {
-            true => original.value.clone(),
-            false => hw.and_then(|_| own_format(record)),
-        };
-        let event = match own_format {
-            Some(value) => Some(self.own(settings, context, record, trail::payload(&value)).await?),
-            None if is_raw => self.connect.read(settings, &with_key(record), true)?,
-            None => self.converted(settings, record, hw)?,
+        let raw_hw = hw.filter(|_| record.is_raw());
+        let event = match raw_hw.and_then(|hw| self.patterns.decode(original, hw)) {
+            None => self.any_format(settings, context, record, hw).await?,
+            matched => matched,
         };
         let Some(event) = event else { return Ok(Decoded::default()) };
         let (shape, is_trail) = (Arc::clone(&event.shape), event.is_trail);
@@ -102,6 +99,27 @@ impl Decoder {
         });
         let parent_change = parent_change.filter(|_| change.is_some());
         Ok(Decoded { change, is_trail, is_delete, parent_change })
+    }
+
+    async fn any_format(
+        &mut self,
+        settings: &Settings,
+        context: &dyn SinkContext,
+        record: &SinkRecord,
+        hw: Option<&Hw>,
+    ) -> Result<Option<Event>> {
+        let is_raw = record.is_raw() && Self::reads_raw(&record.original);
+        let own_format = match is_raw {
+            true => record.original.value.clone(),
+            false => hw.and_then(|_| own_format(record)),
+        };
+        match own_format {
+            Some(value) => {
+                self.own(settings, context, record, trail::payload(&value)).await.map(Some)
+            }
+            None if is_raw => self.connect.read(settings, &with_key(record), true),
+            None => self.converted(settings, record, hw),
+        }
     }
 
     async fn own(
@@ -125,6 +143,9 @@ impl Decoder {
         }
         if !is_trail && read.shape.is_complete {
             self.connect.remember(&record.topic, || read.shape.source_names.clone());
+        }
+        if record.is_raw() {
+            self.patterns.add(&record.original, &event, &read);
         }
         Ok(read)
     }

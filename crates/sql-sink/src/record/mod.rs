@@ -1,8 +1,9 @@
 //! Decodes topic records into row changes. Depends on the modules `settings` and `types`.
 //!
-//! `trail` decodes Highwater's own format, using the table descriptions in the schema topic.
-//! `connect` decodes Kafka Connect values. Both produce an [`Event`], which `action` converts to an
-//! action on the target table according to `write.mode`.
+//! `trail` decodes Highwater's own format, using the table descriptions in the schema topic, and
+//! `pattern` decodes the records that resemble an earlier one. `connect` decodes Kafka Connect
+//! values. All produce an [`Event`], which `action` converts to an action on the target table
+//! according to `write.mode`.
 
 mod action;
 mod cascade;
@@ -12,6 +13,7 @@ mod decoder;
 mod described;
 mod identity;
 mod naming;
+mod pattern;
 mod provenance;
 mod shape;
 #[cfg(test)]
@@ -20,6 +22,7 @@ mod trail;
 
 use std::sync::Arc;
 
+use crate::types::Text;
 pub(crate) use cascade::{Cascades, ForeignKey, ParentChange};
 pub(crate) use decoder::{Decoded, Decoder, key_change};
 pub(crate) use identity::{Bound, Identity, Level, Membership, Partition, SOURCE_PARTITION};
@@ -27,7 +30,7 @@ pub(crate) use naming::{NameFormat, TableName, source_table};
 pub(crate) use provenance::Provenance;
 pub(crate) use shape::{DELETED, Shape, ShapeColumn, target_table};
 
-pub(crate) type Cell = highwater_cdc::apply::Cell<String>;
+pub(crate) type Cell = highwater_cdc::apply::Cell<Text>;
 
 /// One cell for each column of a [`Shape`].
 pub(crate) type Row = Vec<Cell>;

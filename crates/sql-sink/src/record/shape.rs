@@ -235,12 +235,17 @@ impl Shape {
         connector.and_then(dialect_of) == Some(Origin::SqlServer)
     }
 
+    pub(super) fn is_from_oracle(&self) -> bool {
+        self.source_names.connector.as_deref() == Some("oracle")
+    }
+
     pub(super) fn empty_row(&self) -> Row {
-        vec![Cell::Missing; self.columns.len()]
+        self.columns.iter().map(|_| Cell::Missing).collect()
     }
 
     /// Returns the index of a field's column, or `None` if a field list excludes the field. `guess`
     /// is the likely index, which saves a hash lookup.
+    #[inline]
     pub(super) fn column_of(&self, field: &str, guess: usize) -> Result<Option<usize>> {
         if self.fields.get(guess).is_some_and(|name| name == field) {
             return Ok(Some(guess));

@@ -20,7 +20,7 @@ use crate::settings::Settings;
 
 /// A test context that provides the description of one table, with the key `id` and the binary
 /// column `a`.
-struct Log;
+pub(super) struct Log;
 
 #[async_trait]
 impl SinkContext for Log {
@@ -77,7 +77,7 @@ const TYPES: [(&str, &[&str]); 5] = [
     ("double", &["time.MicroDuration"]),
 ];
 
-fn settings(extra: &[(&str, &str)]) -> Settings {
+pub(super) fn settings(extra: &[(&str, &str)]) -> Settings {
     let values = extra.iter().chain(&[("connection.url", "postgres://u@h/d")]);
     let values = values.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     Settings::new(&crate::keys::highwater().parse(&values, &[]).unwrap(), false).unwrap()

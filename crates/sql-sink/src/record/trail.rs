@@ -4,7 +4,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_cdc::apply::{Descriptions, Members, decode_binary, has_source_text, row_id};
+use highwater_cdc::apply::{
+    Cell as ImageCell, Descriptions, Members, decode_binary, has_source_text, row_id,
+};
 use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
 use highwater_connector::{SinkContext, TableKey, schema_topic};
 use memchr::memmem;
@@ -88,7 +90,7 @@ impl TrailReader {
                 Arc::clone(self.shapes.entry(key).or_insert(shape))
             }
         };
-        let is_base64 = shape.source_names.connector.as_deref() == Some("oracle");
+        let is_base64 = shape.is_from_oracle();
         let image = |image: Option<&RawValue>| -> Result<Option<Row>> {
             let Some(image) = image else { return Ok(None) };
             let mut row = shape.empty_row();
@@ -179,7 +181,11 @@ fn fill(row: &mut Row, shape: &Shape, image: &RawValue) -> Result<()> {
     for (guess, member) in Members::of(image).enumerate() {
         let (field, cell) = member.map_err(|invalid| unreadable(invalid.to_string()))?;
         if let Some(at) = shape.column_of(&field, guess)? {
-            row[at] = cell.into_owned();
+            row[at] = match cell {
+                ImageCell::Missing => Cell::Missing,
+                ImageCell::Null => Cell::Null,
+                ImageCell::Text(text) => Cell::Text(text.into()),
+            };
         }
     }
     Ok(())
@@ -191,7 +197,7 @@ fn binary_as_hex(event: &mut Event) -> Result<()> {
         if let (Cell::Text(text), SqlType::Binary(_)) = (cell, column.column_type.kind) {
             let invalid = || unreadable(format!("column {} is not in base64", column.name));
             let bytes = decode_binary(Some(Origin::Oracle), text).ok_or_else(invalid)?;
-            *text = format!("\\x{}", base16ct::lower::encode_string(&bytes));
+            *text = format!("\\x{}", base16ct::lower::encode_string(&bytes)).into();
         }
     }
     Ok(())

@@ -8,8 +8,10 @@
 //! the change may also move ahead of changes to other rows of that table. A step never has the same
 //! key twice.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::BuildHasher as _;
+
+use foldhash::fast::RandomState;
+use foldhash::{HashMap, HashMapExt as _};
 
 use super::Binding;
 use crate::record::{Action, Cell, Row, TableName};
@@ -136,7 +138,7 @@ struct TableOrder {
 /// Groups row changes into steps, each of which can be applied with one kind of statement.
 /// Table-wide actions, such as a truncate, are ignored.
 pub(crate) fn steps<'a>(changes: impl Iterator<Item = (&'a Binding, &'a Action)>) -> Vec<Step<'a>> {
-    let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::new());
+    let (mut steps, hasher) = (Vec::<Step<'a>>::new(), RandomState::default());
     let (mut tables, mut last_linked) =
         (HashMap::<(&TableName, Option<&str>), TableOrder>::new(), 0);
     // The last step that wrote each key of a table, by the key's hash. A collision only adds an

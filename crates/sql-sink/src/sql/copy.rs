@@ -1,33 +1,47 @@
-//! Builds PostgreSQL's `COPY … FROM STDIN` for a group of new rows.
+//! Builds PostgreSQL's `COPY … FROM STDIN` for new rows.
 //!
 //! The escapes are in the PostgreSQL manual, COPY, "Text Format".
 
-use bytes::Bytes;
+use std::mem::{Discriminant, discriminant};
 
-use super::{Step, Verb, join};
+use super::batch::present;
+use super::{Binding, Verb, join, steps};
+use crate::record::Action;
 
-/// A `COPY` statement and its rows.
+/// A `COPY` statement, and the kind of change that it can write.
 pub(crate) struct CopyIn {
     pub(crate) sql: String,
-    pub(crate) data: Bytes,
+    action: Discriminant<Action>,
+    /// The indexes of the columns for which a row must have values.
+    present: Vec<usize>,
+    /// The indexes of the columns that the statement lists.
+    listed: Vec<usize>,
 }
 
 impl CopyIn {
-    /// Returns the `COPY` that has the effect of `step` if none of its keys exists, and otherwise
+    /// Returns the `COPY` that has the effect of `action` if its key does not exist, and otherwise
     /// fails. Returns `None` if there is no such statement.
-    pub(crate) fn of(step: &Step<'_>) -> Option<Self> {
-        let (binding, columns) = (step.binding, step.inserted());
+    pub(crate) fn of(binding: &Binding, action: &Action) -> Option<Self> {
+        let step = steps(std::iter::once((binding, action))).pop()?;
+        let listed = step.inserted();
         // COPY ignores rules, and does not store the values of a partition's key.
         let is_plain = !binding.table.is_linked && binding.list.is_none();
-        if !is_plain || columns.is_empty() || !matches!(step.verb, Verb::Insert | Verb::Upsert) {
+        if !is_plain || listed.is_empty() || !matches!(step.verb, Verb::Insert | Verb::Upsert) {
             return None;
         }
-        let mut data = Vec::new();
-        for (_, row) in &step.rows {
-            push_line(&mut data, columns.iter().map(|at| row[*at].text()));
-        }
-        let names = join(columns, ", ", |at| binding.quoted(at).to_owned());
-        Some(Self { sql: format!("COPY {} ({names}) FROM STDIN", binding.name), data: data.into() })
+        let names = join(&listed, ", ", |at| binding.quoted(*at).to_owned());
+        let sql = format!("COPY {} ({names}) FROM STDIN", binding.name);
+        Some(Self { sql, action: discriminant(action), present: step.columns, listed })
+    }
+
+    /// Appends the row of a change to `data`. Returns false if the statement cannot write it.
+    pub(crate) fn push(&self, data: &mut Vec<u8>, action: &Action) -> bool {
+        let row = action.row().filter(|row| {
+            discriminant(action) == self.action && present(row).eq(self.present.iter().copied())
+        });
+        let Some(row) = row else { return false };
+        push_line(data, self.listed.iter().map(|at| row[*at].text()));
+        true
     }
 }
 
@@ -46,7 +60,8 @@ fn push_line<'a>(data: &mut Vec<u8>, values: impl Iterator<Item = Option<&'a str
 
 fn push_escaped(data: &mut Vec<u8>, text: &[u8]) {
     // Without an early exit, the compiler checks many bytes at a time.
-    if !text.iter().fold(false, |found, byte| found | (*byte == b'\\') | (*byte < b' ')) {
+    let is_special = |byte: &u8| u8::from(*byte == b'\\') | u8::from(*byte < b' ');
+    if text.iter().map(is_special).fold(0, |any, special| any | special) == 0 {
         return data.extend_from_slice(text);
     }
     for byte in text {

@@ -14,11 +14,22 @@ struct Source<'s, 'a> {
 }
 
 impl<'a> Source<'_, 'a> {
+    fn names(&self) -> impl Iterator<Item = String> {
+        let old = self.old.iter().map(|at| format!("o{at}"));
+        old.chain(self.new.iter().map(|at| format!("n{at}")))
+    }
+
     fn relation(&self) -> String {
-        let names = self.old.iter().map(|at| format!("o{at}"));
-        let names = join(names.chain(self.new.iter().map(|at| format!("n{at}"))), ", ", |it| it);
+        let names = join(self.names(), ", ", |name| name);
         let arrays = join(1..=self.old.len() + self.new.len(), ", ", |at| format!("${at}::text[]"));
         format!("unnest({arrays}) s({names})")
+    }
+
+    /// Like [`Self::relation`], for a statement that reads the rows once. In a select list, `unnest`
+    /// does not copy the arrays first.
+    fn single_pass(&self) -> String {
+        let column = |(at, name)| format!("unnest(${at}::text[]) {name}");
+        format!("(SELECT {}) s", join((1_usize..).zip(self.names()), ", ", column))
     }
 
     fn statement(&self, sql: String, count: Count) -> Statement<'a> {
@@ -54,7 +65,7 @@ fn insert<'a>(step: &Step<'a>, tail: &str, count: Count) -> Statement<'a> {
         step.binding.name,
         join(step.inserted(), ", ", |at| step.binding.quoted(at).to_owned()),
         join(step.inserted(), ", ", |at| value(step, 'n', at)),
-        source.relation(),
+        source.single_pass(),
     );
     source.statement(sql, count)
 }

@@ -280,8 +280,9 @@ impl Binding {
             };
             let mut source = columns[at].column_type.kind;
             if let Cell::Text(text) = cell {
-                let pads = target.declared.starts_with("character(") || target.declared == "bpchar";
-                if settings.rules.trims_padding && columns[at].column_type.is_padded && !pads {
+                let pads =
+                    || target.declared.starts_with("character(") || target.declared == "bpchar";
+                if settings.rules.trims_padding && columns[at].column_type.is_padded && !pads() {
                     text.truncate(text.trim_end_matches(' ').len());
                 }
                 let Column { kind, ref declared, is_nullable, .. } = *target;
@@ -291,7 +292,7 @@ impl Binding {
                     Ok(None) => {}
                     Ok(Some(converted)) => {
                         conversions.count(converted.rule);
-                        *cell = converted.value.map_or(Cell::Null, Cell::Text);
+                        *cell = converted.value.map_or(Cell::Null, |text| Cell::Text(text.into()));
                         source = kind;
                     }
                     Err(unconverted) => return Err(unconverted_error(target, cell, unconverted)),

@@ -12,6 +12,7 @@ mod mysql;
 mod postgres;
 mod source_check;
 
+use bytes::Bytes;
 use highwater_connector::{ConnectorError, Generation, Retry};
 use highwater_database::{Address, TextRows as Rows};
 
@@ -93,9 +94,13 @@ impl Target {
     }
 
     /// Runs a `COPY … FROM STDIN`, which only PostgreSQL has.
-    pub(crate) async fn copy_in(&mut self, copy: CopyIn) -> Result<()> {
+    pub(crate) async fn copy_in(
+        &mut self,
+        copy: &CopyIn,
+        data: impl Iterator<Item = Bytes>,
+    ) -> Result<()> {
         match &mut self.session {
-            Session::Postgres(session) => session.copy_in(copy).await,
+            Session::Postgres(session) => session.copy_in(copy, data).await,
             Session::MySql(_) => Err(statement_error("MySQL has no COPY".to_owned())),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::SinkExt as _;
 use futures_util::future::maybe_done;
 use highwater_connector::ConnectorError;
@@ -166,10 +167,16 @@ impl Postgres {
         }
     }
 
-    pub(super) async fn copy_in(&mut self, CopyIn { sql, data }: CopyIn) -> Result<()> {
+    pub(super) async fn copy_in(
+        &mut self,
+        copy: &CopyIn,
+        data: impl Iterator<Item = Bytes>,
+    ) -> Result<()> {
         let copied = async {
-            let mut rows = std::pin::pin!(self.session.client.copy_in(&sql).await?);
-            rows.send(data).await?;
+            let mut rows = std::pin::pin!(self.session.client.copy_in(&copy.sql).await?);
+            for message in data {
+                rows.send(message).await?;
+            }
             rows.finish().await
         };
         copied.await.map(drop).map_err(|error| classified(&error))

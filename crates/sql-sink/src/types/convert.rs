@@ -4,9 +4,10 @@ use highwater_cdc::apply::significant;
 use highwater_database::conversion::{
     Infinities, LongDecimals, Rules, ZeroDates, replace_json_nul,
 };
+use memchr::memchr;
 use num_bigint::BigUint;
 
-use super::fit::keeps_numbers;
+use super::fit::{is_short_decimal, keeps_numbers};
 use super::{Engine, SqlType as T};
 
 /// A kind of value conversion that a `convert.*` setting enables. The connector's status shows how
@@ -108,7 +109,7 @@ pub(crate) fn convert(rules: &Rules, text: &str, source: T, column: Destination<
     let is_date = matches!(column.kind, T::Date | T::Timestamp(_) | T::ZonedTimestamp(_));
     let outcome = match (column.engine, column.kind) {
         (Engine::Postgres, T::Binary(_)) => Ok(None),
-        (Engine::Postgres, _) if text.contains('\0') => {
+        (Engine::Postgres, _) if memchr(0, text.as_bytes()).is_some() => {
             without_nul(rules, |replacement| text.replace('\0', replacement))
         }
         (Engine::Postgres, T::Json) if column.declared == "jsonb" && has_json_nul(text) => {
@@ -125,7 +126,9 @@ pub(crate) fn convert(rules: &Rules, text: &str, source: T, column: Destination<
             LongDecimals::Error => needs("a number in it would be rounded", "round it", ROUND),
             _ => converted(Rule::LongDecimal, Some(rules.converted_json(text, Engine::MySql))),
         },
-        (_, T::Decimal(Some((precision, scale)))) => decimal(rules, text, precision, scale, column),
+        (_, T::Decimal(Some((precision, scale)))) if !is_short_decimal(text, precision, scale) => {
+            decimal(rules, text, precision, scale, column)
+        }
         _ => Ok(None),
     };
     outcome.map_err(|unconverted| Unconverted {
@@ -135,7 +138,9 @@ pub(crate) fn convert(rules: &Rules, text: &str, source: T, column: Destination<
 }
 
 fn has_json_nul(document: &str) -> bool {
-    document.contains(r"\u0000") && replace_json_nul(document, "") != document
+    memchr(b'\\', document.as_bytes()).is_some()
+        && document.contains(r"\u0000")
+        && replace_json_nul(document, "") != document
 }
 
 fn without_nul(rules: &Rules, replaced: impl Fn(&str) -> String) -> Outcome {

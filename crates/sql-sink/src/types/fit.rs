@@ -1,12 +1,13 @@
 //! Checks that a target column can store a value exactly. PostgreSQL and MySQL round numbers and
 //! times silently, so the sink must detect those cases itself.
 
+use compact_str::format_compact;
 use highwater_cdc::apply::significant;
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use serde_json::Value;
 
-use super::{Engine, Limit, SqlType as T};
+use super::{Engine, Limit, SqlType as T, Text};
 
 /// The reason that a target column cannot store a value exactly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,17 +22,19 @@ const INVALID: Unfit = Unfit::Other("it is not a value of that type");
 
 /// Converts a value of type `source` to the text that a column of type `target` takes.
 pub(crate) fn fit(
-    text: &mut String,
+    text: &mut Text,
     (source, target): (T, T),
     engine: Engine,
     truncates_times: bool,
 ) -> Result<(), Unfit> {
     let is_boolean = source == T::Boolean && matches!(text.as_str(), "true" | "false");
     if is_boolean && (target.is_numeric() || matches!(target, T::Bits(_))) {
-        *text = if text == "true" { "1" } else { "0" }.to_owned();
+        *text = if text == "true" { "1" } else { "0" }.into();
     }
-    if let (T::Integer(_), T::Bits(length), Ok(number)) = (source, target, text.parse::<u64>()) {
-        *text = format!("{number:0width$b}", width = length.min(64) as usize);
+    if let (T::Integer(_), T::Bits(length)) = (source, target)
+        && let Ok(number) = text.parse::<u64>()
+    {
+        *text = format_compact!("{number:0width$b}", width = length.min(64) as usize);
     }
     let is_mysql = engine == Engine::MySql;
     let check = |holds: bool, unfit| if holds { Ok(()) } else { Err(unfit) };
@@ -39,12 +42,13 @@ pub(crate) fn fit(
         _ if is_mysql && target.is_numeric() && !is_number(text) => Err(INVALID),
         T::Integer(_) | T::Decimal(_) if matches!(source, T::Integer(_)) => Ok(()),
         T::Integer(_) => check(scale(text) == 0, ROUNDED),
+        T::Decimal(Some((precision, most))) if is_short_decimal(text, precision, most) => Ok(()),
         T::Decimal(Some((_, most))) => check(scale(text) <= i64::from(most), ROUNDED),
         T::Float32 => {
             check(source == target || survives::<f32>(text), ROUNDED)?;
             // MySQL reads a double, which must equal the stored float and be within its range.
             if is_mysql && let Ok(float) = text.parse::<f32>() {
-                *text = format!("{:e}", f64::from(float));
+                *text = format_compact!("{:e}", f64::from(float));
             }
             Ok(())
         }
@@ -56,7 +60,7 @@ pub(crate) fn fit(
         }
         T::Binary(_) => {
             if !text.starts_with("\\x") {
-                *text = format!("\\x{}", base16ct::lower::encode_string(text.as_bytes()));
+                *text = format_compact!("\\x{}", base16ct::lower::encode_string(text.as_bytes()));
             }
             let digits = text.strip_prefix("\\x").filter(|it| it.len().is_multiple_of(2));
             check(digits.is_some_and(|it| it.bytes().all(|it| it.is_ascii_hexdigit())), INVALID)
@@ -83,18 +87,18 @@ pub(crate) fn fit_items(array: &str, item: T, limit: Option<Limit>) -> Result<()
     let items = array.split_once('{').map_or(array, |(_, items)| items).split(['{', '}', ',', '"']);
     let mut items = items.filter(|it| may_round && !matches!(*it, "" | "NULL"));
     let fits = |text: &str| {
-        let mut text = text.to_owned();
+        let mut text = Text::new(text);
         limit.map_or(Ok(()), |limit| limit.check(&mut text, false))?;
         fit(&mut text, (T::Unknown, item), Engine::Postgres, false)
     };
     items.try_for_each(fits).map_err(|_| Unfit::Other("an item would be rounded"))
 }
 
-fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Result<(), Unfit> {
+fn fit_time(text: &mut Text, target: T, is_mysql: bool, truncates: bool) -> Result<(), Unfit> {
     // PostgreSQL ignores the offset for a type without a zone, and MariaDB accepts none.
     let keeps_offset = !is_mysql && matches!(target, T::ZonedTimestamp(_));
     if !keeps_offset && let Some(utc) = in_utc(text) {
-        *text = utc;
+        *text = utc.into();
     } else if matches!(target, T::Time(_))
         && text.get(1..).is_some_and(|it| it.contains(['+', '-']))
     {
@@ -103,9 +107,9 @@ fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Re
     if is_mysql && !text.bytes().all(|byte| byte.is_ascii_digit() || b"-:. T".contains(&byte)) {
         return Err(INVALID);
     }
-    let has_date = text.get(1..).is_some_and(|rest| rest.matches('-').count() >= 2);
+    let has_date = || text.get(1..).is_some_and(|rest| rest.matches('-').count() >= 2);
     match target {
-        T::Time(_) if has_date => Err(Unfit::Other("its date would be lost")),
+        T::Time(_) if has_date() => Err(Unfit::Other("its date would be lost")),
         T::Time(digits) | T::Timestamp(digits) | T::ZonedTimestamp(digits) => {
             fit_fraction(text, digits as usize, truncates)
         }
@@ -118,8 +122,8 @@ fn fit_time(text: &mut String, target: T, is_mysql: bool, truncates: bool) -> Re
     }
 }
 
-pub(super) fn fit_fraction(text: &mut String, most: usize, truncates: bool) -> Result<(), Unfit> {
-    let Some(point) = text.find('.') else { return Ok(()) };
+pub(super) fn fit_fraction(text: &mut Text, most: usize, truncates: bool) -> Result<(), Unfit> {
+    let Some(point) = text.bytes().position(|byte| byte == b'.') else { return Ok(()) };
     let digits = text[point + 1..].bytes().take_while(u8::is_ascii_digit).count();
     if digits > most {
         let excess = point + 1 + most..point + 1 + digits;
@@ -151,6 +155,18 @@ fn in_utc(text: &str) -> Option<String> {
 /// Returns true for a finite decimal number, which is safe to put into a statement without quotes.
 pub(crate) fn is_number(text: &str) -> bool {
     significant(text).is_some()
+}
+
+/// Returns true if `text` has no exponent, and no more digits before and after its point than
+/// `numeric(precision, scale)`. Most values then skip the exact check.
+pub(super) fn is_short_decimal(text: &str, precision: u32, scale: u32) -> bool {
+    let digits = |bytes: &[u8]| bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    let (whole, rest) = unsigned.split_at(digits(unsigned));
+    let fraction = rest.strip_prefix(b".").unwrap_or(rest);
+    digits(fraction) == fraction.len()
+        && fraction.len() <= scale as usize
+        && whole.len() + scale as usize <= precision as usize
 }
 
 /// Returns the number of fractional digits that a number needs. Returns 0 for text that is not a

@@ -4,7 +4,7 @@
 use highwater_cdc::apply::{significant, split_type};
 
 use super::fit::{ROUNDED, fit_fraction, scale};
-use super::{Engine, Unfit};
+use super::{Engine, Text, Unfit};
 
 /// The units of an SQL interval, ordered from largest to smallest.
 const FIELDS: [&str; 6] = ["year", "month", "day", "hour", "minute", "second"];
@@ -48,7 +48,7 @@ impl Limit {
         })
     }
 
-    pub(crate) fn check(self, text: &mut String, truncates_times: bool) -> Result<(), Unfit> {
+    pub(crate) fn check(self, text: &mut Text, truncates_times: bool) -> Result<(), Unfit> {
         let (holds, unfit) = match self {
             Self::Bytes(most) => (text.len() <= most, Unfit::Other("it is too long")),
             Self::Scale(most) => {

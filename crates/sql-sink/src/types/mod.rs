@@ -17,3 +17,6 @@ pub(crate) use highwater_connector::Dialect as Origin;
 pub(crate) use highwater_database::Engine;
 pub(crate) use limit::Limit;
 pub(crate) use read_back::reads_back;
+
+/// The text of a column value. Most values are short enough to need no allocation.
+pub(crate) type Text = compact_str::CompactString;

@@ -58,8 +58,8 @@ fn a_union_holds_both_types() {
 }
 
 fn fitted(text: &str, source: T, target: T, engine: Engine) -> Option<String> {
-    let mut text = text.to_owned();
-    fit(&mut text, (source, target), engine, false).ok().map(|()| text)
+    let mut text = Text::new(text);
+    fit(&mut text, (source, target), engine, false).ok().map(|()| text.into())
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_declared_limit_rejects_only_the_values_that_would_change() {
         (MySql, "year(4)", "2024", "24"),
     ] {
         let limit = Limit::of(engine, declared).unwrap();
-        let fits = [exact, changed].map(|text| limit.check(&mut text.to_owned(), false).is_ok());
+        let fits = [exact, changed].map(|text| limit.check(&mut text.into(), false).is_ok());
         assert_eq!(fits, [true, false], "{declared}");
     }
     let items = |array| fit_items(array, T::Interval(6), Limit::of(Postgres, "interval day[]"));
@@ -159,9 +159,22 @@ proptest! {
     }
 
     #[test]
+    fn a_short_decimal_needs_no_rounding_and_is_in_range(
+        text in r"-?[0-9]{0,4}(\.[0-9]{0,4})?(e-?[12])?",
+        precision in 1..6_u32,
+        scale in 0..4_u32,
+    ) {
+        if let Ok(number) = text.parse::<f64>() && fit::is_short_decimal(&text, precision, scale) {
+            let units = number.abs() * 10_f64.powi(scale as i32);
+            prop_assert!((units - units.round()).abs() < 1e-6);
+            prop_assert!(units < 10_f64.powi(precision as i32));
+        }
+    }
+
+    #[test]
     fn no_value_panics(text in r"([0-9]{1,4}|[-+:.eTZ é]| BC|\\x){0,12}") {
         for limit in [Limit::Scale(-2), Limit::Money, Limit::FractionalSeconds(1), Limit::LastField(2)] {
-            let _ = limit.check(&mut text.clone(), true);
+            let _ = limit.check(&mut Text::new(&text), true);
         }
         for target in [T::Integer(8), T::Float32, T::Date, T::Time(0), T::Timestamp(2), T::Binary(None)] {
             if let Some(number) = fitted(&text, T::Unknown, target, Engine::MySql).filter(|_| target.is_numeric()) {

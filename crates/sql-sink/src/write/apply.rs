@@ -30,7 +30,7 @@ use crate::types::{Conversions, Engine};
 
 pub(super) struct Applier {
     pub(super) settings: Arc<Settings>,
-    context: Arc<dyn SinkContext>,
+    pub(super) context: Arc<dyn SinkContext>,
     pub(super) target: Target,
     pub(super) tables: Tables,
     /// Whether a snapshot of each table is running, by the table's ID in `highwater_snapshot_keys`.
@@ -118,15 +118,16 @@ impl Applier {
         for (at, entry) in batch.iter_mut().enumerate() {
             let Some(change) = &mut entry.change else { continue };
             entry.binding = None;
-            // A source that captures a target also captures the tables of that target's sink.
-            if is_own_table(&change.shape.table.table)
-                || entry.is_evolved && change.action == Action::Alter
-            {
+            if entry.is_evolved && change.action == Action::Alter {
                 continue;
             }
             if let Some((_, binding)) = last.as_ref().filter(|(shape, _)| *shape == change.shape.id)
             {
                 entry.binding = Some(Arc::clone(binding));
+                continue;
+            }
+            // A source that captures a target also captures the tables of that target's sink.
+            if is_own_table(&change.shape.table.table) {
                 continue;
             }
             match self.bind(change, Mode::Probe, is_open).await {
@@ -155,24 +156,9 @@ impl Applier {
         Ok(None)
     }
 
-    /// Converts the values of each change to the types of its target columns. Skips changes that
-    /// have no target table.
-    pub(super) fn convert(&self, batch: &mut [Entry]) {
-        for entry in batch.iter_mut().filter(|entry| entry.problem.is_none()) {
-            let Some(change) = &mut entry.change else { continue };
-            match (&entry.binding, entry.absent.take()) {
-                (Some(binding), _) => {
-                    change.shape = Arc::clone(&binding.shape);
-                    name_partition(&binding.shape, &mut change.action);
-                    match fit(&self.settings, binding, &mut change.action) {
-                        Ok(conversions) => entry.conversions = conversions,
-                        Err(error) => entry.problem = Some(Box::new(error)),
-                    }
-                }
-                (None, Some(shape)) if change.action != Action::Alter => change.shape = shape,
-                (None, _) => entry.change = None,
-            }
-        }
+    /// Converts the values of each change, and joins the records that belong together.
+    fn convert(&self, batch: &mut [Entry]) {
+        batch.iter_mut().for_each(|entry| convert_entry(&self.settings, entry));
         if self.settings.write_mode == WriteMode::Mirror {
             join_whole_rows(batch);
             mark_replaced_rows(batch);
@@ -217,11 +203,17 @@ impl Applier {
 
     /// Applies a batch in the open transaction. On failure, returns the index of the entry that
     /// failed, with the error.
-    pub(super) async fn apply(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
-        let groups =
-            batch.chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone && are_alike(a, b));
-        let ends =
-            groups.scan(0, |end, group| Some(std::mem::replace(end, *end + group.len())..*end));
+    pub(super) async fn apply(
+        &mut self,
+        batch: &mut [Entry],
+    ) -> Result<(), (usize, ConnectorError)> {
+        let loaded = self.load(batch).await.map_err(|error| (0, error))?;
+        self.convert(&mut batch[loaded..]);
+        let batch = &*batch;
+        let groups = batch[loaded..]
+            .chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone && are_alike(a, b));
+        let ends = groups
+            .scan(loaded, |end, group| Some(std::mem::replace(end, *end + group.len())..*end));
         let mut ranges: Vec<_> = ends.collect();
         ranges.reverse();
         while let Some(range) = ranges.pop() {
@@ -458,6 +450,29 @@ pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
     ConnectorError {
         code: if error.code == code::RECORD { code::TABLE } else { error.code },
         ..error
+    }
+}
+
+/// Converts the values of a change to the types of its target columns, unless that has been done.
+/// Removes a change that has no target table.
+pub(super) fn convert_entry(settings: &Settings, entry: &mut Entry) {
+    if entry.problem.is_some() || std::mem::replace(&mut entry.is_converted, true) {
+        return;
+    }
+    let Some(change) = &mut entry.change else { return };
+    match (&entry.binding, entry.absent.take()) {
+        (Some(binding), _) => {
+            if change.shape.id != binding.shape.id {
+                change.shape = Arc::clone(&binding.shape);
+            }
+            name_partition(&binding.shape, &mut change.action);
+            match fit(settings, binding, &mut change.action) {
+                Ok(conversions) => entry.conversions = conversions,
+                Err(error) => entry.problem = Some(Box::new(error)),
+            }
+        }
+        (None, Some(shape)) if change.action != Action::Alter => change.shape = shape,
+        (None, _) => entry.change = None,
     }
 }
 

@@ -334,6 +334,6 @@ pub(super) fn name_partition(shape: &Shape, action: &mut Action) {
     };
     let (old, new) = action.rows_mut();
     for row in old.into_iter().chain(new) {
-        row.push(Cell::Text(partition.id.clone()));
+        row.push(Cell::Text(partition.id.as_str().into()));
     }
 }

@@ -62,6 +62,8 @@ struct Entry {
     is_replaced: bool,
     /// Whether the schema change that this record needs has been made.
     is_evolved: bool,
+    /// Whether the values have been converted for the target table.
+    is_converted: bool,
     /// The number of values in the new row that each `convert.*` setting has changed.
     conversions: Conversions,
 }
@@ -82,6 +84,7 @@ impl Entry {
             follows_skip: false,
             is_replaced: false,
             is_evolved: false,
+            is_converted: false,
             conversions: Conversions::default(),
         }
     }

@@ -35,6 +35,9 @@ impl Applier {
     /// Updates the cache of the kinds of characters in each foreign key column with the values in
     /// `batch`.
     pub(super) fn note_spellings(&mut self, batch: &[Entry]) {
+        if self.tables.spellings.is_empty() {
+            return;
+        }
         for (binding, action) in batch.iter().filter_map(Entry::action) {
             let known = self.tables.spellings.get_mut(&binding.table.name);
             let (Some(known), Some(row)) = (known, action.row()) else { continue };

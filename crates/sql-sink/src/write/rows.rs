@@ -131,11 +131,6 @@ impl Applier {
     async fn write_steps(&mut self, entries: &[Entry]) -> Result<()> {
         let (steps, is_reordered) = self.group(entries);
         let (steps, has_merged_updates) = merge_runs(steps, true);
-        if let [step] = &steps[..]
-            && self.load(entries, step).await?
-        {
-            return Ok(());
-        }
         match self.write_grouped(entries, &steps, is_reordered || has_merged_updates).await {
             // A row without a key may have been updated twice.
             Err(error) if has_merged_updates && error.what == ONE_BY_ONE => {

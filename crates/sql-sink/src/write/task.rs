@@ -168,20 +168,18 @@ impl SqlSinkTask {
                 entries.push(Entry::boundary(original.from.clone(), original.offset));
             }
             *open += usize::from(state.is_open);
-            let key_change = key_change(record, hw.as_ref());
-            entry = Entry { key_change, hw, change: decoded.change, problem, ..entry };
-            entry.parent_change = decoded.parent_change;
+            entry.key_change = key_change(record, hw.as_ref());
+            (entry.hw, entry.problem) = (hw, problem);
+            (entry.change, entry.parent_change) = (decoded.change, decoded.parent_change);
         }
         let is_held = entry.key_change.is_some() && decoded.is_delete || is_echo && held.is_some();
         *held = is_held.then(|| (original.from.clone(), false));
         let skipped = state.skipped.len();
         state.skipped.retain(|offset| *offset > original.offset);
         state.next_offset = Some(original.offset + 1);
-        entries.push(Entry {
-            is_boundary: *open == 0 && !is_held,
-            follows_skip: state.skipped.len() < skipped,
-            ..entry
-        });
+        entry.is_boundary = *open == 0 && !is_held;
+        entry.follows_skip = state.skipped.len() < skipped;
+        entries.push(entry);
         Ok(())
     }
 }

@@ -203,6 +203,10 @@ impl Waiting {
         rows.any(|row| self.last_copy(RowId::of(binding, row)).is_some())
     }
 
+    pub(super) fn has_rows(&self) -> bool {
+        !self.rows.is_empty()
+    }
+
     /// Applies a change to the postponed rows in memory. Returns false if the change must also be
     /// written to the target table.
     pub(super) fn absorb(&mut self, entry: &Entry) -> bool {

@@ -12,6 +12,7 @@ use super::apply::{Applier, untolerated};
 use super::progress::Progress;
 use super::waiting::Waiting;
 use crate::error::{Result, code, retry};
+use crate::record::Action;
 use crate::settings::Settings;
 use crate::target::{Checkpoints, Target, Violation};
 use crate::types::Engine;
@@ -29,6 +30,9 @@ const IDLE_CHECK: Duration = Duration::from_secs(5);
 /// The maximum number of attempts at a target transaction that fails with a deadlock. After the
 /// last attempt, the task restarts with a backoff.
 const ATTEMPTS: u32 = 3;
+
+/// The number of entries from which a written batch is freed on another thread.
+const LARGE_BATCH: usize = 1_000;
 
 /// A group of queued records, with the semaphore permit that reserves their space in the writer's
 /// queue.
@@ -85,7 +89,7 @@ impl Writer {
     }
 
     async fn write_all(&mut self, mut parcels: mpsc::UnboundedReceiver<Parcel>) -> Result<()> {
-        let (mut pending, mut received) = (Vec::new(), 0);
+        let (mut pending, mut batch, mut received) = (Vec::new(), Vec::new(), 0);
         self.check_copies().await?;
         self.report_defects().await?;
         for partition in self.checkpoints.keys() {
@@ -96,13 +100,16 @@ impl Writer {
         loop {
             let count = self.next_batch(&pending);
             if count > 0 {
-                let mut batch: Vec<_> = pending.drain(..count).collect();
+                // Entries are large, so the few that remain are moved instead of the batch.
+                batch.extend(pending.drain(count..));
+                std::mem::swap(&mut batch, &mut pending);
                 if !self.is_open {
                     self.follow_schema(&batch).await?;
                 }
                 let rest = self.prepare(&mut batch).await?;
                 pending.splice(..0, rest);
-                self.write(batch).await?;
+                self.write(&mut batch).await?;
+                discard(&mut batch);
                 self.check_copies().await?;
                 self.progress.send_modify(|it| it.batches += u64::from(self.is_open));
             } else {
@@ -142,7 +149,7 @@ impl Writer {
             // An operator may have dropped the index for which rows wait.
             if self.progress.borrow().waiting_rows.is_some() {
                 self.changed.extend(self.checkpoints.keys().cloned());
-                self.write(Vec::new()).await?;
+                self.write(&mut Vec::new()).await?;
             }
             self.check_copies().await?;
             self.report_defects().await?;
@@ -237,12 +244,10 @@ impl Writer {
             self.applier.evolve(change, self.is_open).await.map_err(untolerated)?;
             entry.is_evolved = true;
         }
-        let rest = batch.split_off(end);
-        self.applier.convert(batch);
-        Ok(rest)
+        Ok(batch.split_off(end))
     }
 
-    async fn write(&mut self, mut batch: Vec<Entry>) -> Result<()> {
+    async fn write(&mut self, batch: &mut Vec<Entry>) -> Result<()> {
         let (mut attempt, mut stopped, mut immediate) = (1, None, Vec::new());
         loop {
             if !self.is_open {
@@ -251,9 +256,9 @@ impl Writer {
             for kind in &immediate {
                 self.applier.target.check_immediately(*kind).await?;
             }
-            let Err((at, error)) = self.applier.apply(&batch).await else {
+            let Err((at, error)) = self.applier.apply(batch).await else {
                 // Only an immediate check shows which row must wait, or be written without checks.
-                let Some(kind) = self.deferred_violation(&batch, &immediate).await? else { break };
+                let Some(kind) = self.deferred_violation(batch, &immediate).await? else { break };
                 immediate.push(kind);
                 continue;
             };
@@ -273,10 +278,16 @@ impl Writer {
             batch.truncate(end + 1);
             stopped = Some(error);
         }
-        self.advance(&batch);
+        self.advance(batch);
         self.is_open = batch.last().is_some_and(|entry| !entry.is_boundary);
         if !self.is_open {
             self.commit().await?;
+        }
+        // A command that waits for the first copy of a trail reads the consumer group's offset. With
+        // other topics, an early flush would shorten the wait for the second half of a key change.
+        let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
+        if !self.is_open && self.checkpoints.len() == 1 && batch.iter().any(is_end) {
+            self.applier.context.request_commit();
         }
         stopped.map_or(Ok(()), Err)
     }
@@ -349,4 +360,13 @@ impl Writer {
             .for_each(|it| it.1.commits += 1);
         Ok(())
     }
+}
+
+/// Empties a written batch. The target would be idle while this task freed a large one.
+fn discard(batch: &mut Vec<Entry>) {
+    if batch.len() < LARGE_BATCH {
+        return batch.clear();
+    }
+    let written = std::mem::replace(batch, Vec::with_capacity(batch.capacity()));
+    tokio::task::spawn_blocking(move || drop(written));
 }

@@ -38,7 +38,9 @@ fn binding(name: &str, is_linked: bool, unique_count: usize) -> Binding {
 /// Builds an action of the given kind on the row with `key`. The row's second column holds
 /// `number`, which identifies the change.
 fn action(kind: u8, key: u8, other: u8, number: usize) -> Action {
-    let row = |key: u8| vec![Cell::Text(key.to_string()), Cell::Text(number.to_string())];
+    let row = |key: u8| -> Row {
+        [key.to_string(), number.to_string()].map(|text| Cell::Text(text.into())).into()
+    };
     match kind {
         0 => Action::Delete(row(key)),
         1 if key != other => {

@@ -1,0 +1,249 @@
+//! Decodes a record quickly if it differs from an earlier one only in its rows, times and log
+//! positions. That is true of nearly all records of a trail.
+//!
+//! The part of an envelope after its rows is compared with a pattern instead of being parsed. Any
+//! record that does not match is left to the general decoder, which reports the errors. Only the
+//! numbers that the sink ignores are checked less: they may have a leading zero.
+
+use std::sync::Arc;
+
+use highwater_cdc::apply::Cell;
+use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::{Hw, JsonScanner, LogRecord, STATES_HEADER};
+use serde_json::value::RawValue;
+
+use super::{Event, Row, Shape, Text};
+
+/// The maximum number of patterns. Each table and operation needs at least one.
+const MAX_PATTERNS: usize = 32;
+
+/// When misses exceed hits by this number, the topics have too many kinds of record. The next
+/// `PAUSE_RECORDS` records are then not compared with any pattern.
+const MAX_MISSES: u32 = 256;
+const PAUSE_RECORDS: u32 = 10_000;
+
+/// The number of bytes that are compared at a time.
+const BLOCK: usize = 64;
+
+const BEFORE: &str = r#"{"before":"#;
+const AFTER: &str = r#","after":"#;
+
+/// The members whose strings hold log positions, which the sink does not read.
+const POSITIONS: [&str; 5] = ["sequence", "id", "gtid", "change_lsn", "commit_lsn"];
+
+/// Flags for the kinds of byte that can replace a byte of a pattern.
+const DIGIT: u8 = 1;
+const HEX_LETTER: u8 = 2;
+
+/// The patterns of recent records.
+#[derive(Default)]
+pub(super) struct Patterns {
+    /// The most recently used pattern is first.
+    recent: Vec<Pattern>,
+    misses: u32,
+    /// The number of records that remain of a pause.
+    paused_for: u32,
+}
+
+/// The text that follows the rows of a record, and what the general decoder concluded from it.
+struct Pattern {
+    topic: Arc<str>,
+    table_version: Option<u32>,
+    text: Vec<u8>,
+    /// For each byte of `text`, the kinds of byte that can replace it.
+    variable: Vec<u8>,
+    shape: Arc<Shape>,
+    operation: Operation,
+    is_trail: bool,
+}
+
+impl Patterns {
+    /// Decodes a record that matches a pattern.
+    pub(super) fn decode(&mut self, record: &LogRecord, hw: &Hw) -> Option<Event> {
+        if self.paused_for > 0 {
+            self.paused_for -= 1;
+            return None;
+        }
+        let Some(at) = self.find(record, hw) else {
+            self.misses += 1;
+            if self.misses > MAX_MISSES {
+                (self.misses, self.paused_for) = (0, PAUSE_RECORDS);
+            }
+            return None;
+        };
+        self.misses = self.misses.saturating_sub(1);
+        if at > 0 {
+            self.recent[..=at].rotate_right(1);
+        }
+        let (Pattern { text, shape, operation, is_trail, .. }, value) =
+            (self.recent.first()?, record.value.as_deref()?);
+        let mut input = JsonScanner(str::from_utf8(&value[..value.len() - text.len()]).ok()?);
+        let before = input.after(BEFORE, |input| image(input, shape))?;
+        let after = input.after(AFTER, |input| image(input, shape))?;
+        (input.0.is_empty() && (before.is_some() || after.is_some())).then(|| Event {
+            shape: Arc::clone(shape),
+            operation: *operation,
+            before,
+            after,
+            is_trail: *is_trail,
+            is_partial: false,
+        })
+    }
+
+    /// Adds the pattern of a record that the general decoder has parsed as `parsed` and decoded as
+    /// `event`. Ignores a record whose decoding depends on more than its pattern and its rows.
+    pub(super) fn add(&mut self, record: &LogRecord, parsed: &ChangeEvent<'_>, event: &Event) {
+        use Operation::{Delete, Insert, SnapshotRow, Update};
+        let envelope = &parsed.envelope;
+        let is_row = matches!(event.operation, Insert | Update | Delete | SnapshotRow)
+            && envelope.before.or(envelope.after).is_some()
+            && envelope.schema_change.is_none();
+        if !is_row
+            || self.paused_for > 0
+            || event.shape.is_from_oracle()
+            || !is_self_contained(record)
+            || self.find(record, &parsed.hw).is_some()
+        {
+            return;
+        }
+        let [before, after] =
+            [envelope.before, envelope.after].map(|image| image.map_or("null", RawValue::get));
+        let rest = record.value.as_deref().and_then(|value| {
+            let rows = [BEFORE, before, AFTER, after];
+            rows.iter().try_fold(value, |rest, part| rest.strip_prefix(part.as_bytes()))
+        });
+        let Some(text) = rest else { return };
+        let pattern = Pattern {
+            topic: Arc::clone(&record.from.topic),
+            table_version: parsed.hw.table_version,
+            text: text.to_vec(),
+            variable: variable_bytes(text),
+            shape: Arc::clone(&event.shape),
+            operation: event.operation,
+            is_trail: event.is_trail,
+        };
+        self.recent.truncate(MAX_PATTERNS - 1);
+        self.recent.insert(0, pattern);
+    }
+
+    fn find(&self, record: &LogRecord, hw: &Hw) -> Option<usize> {
+        let value = record.value.as_deref().filter(|_| is_self_contained(record))?;
+        self.recent.iter().position(|pattern| {
+            pattern.table_version == hw.table_version
+                && pattern.topic == record.from.topic
+                && pattern.matches_suffix(value)
+        })
+    }
+}
+
+impl Pattern {
+    fn matches_suffix(&self, value: &[u8]) -> bool {
+        let Some(start) = value.len().checked_sub(self.text.len()) else { return false };
+        let expected = self.text.chunks(BLOCK).zip(self.variable.chunks(BLOCK));
+        value[start..].chunks(BLOCK).zip(expected).all(|(block, (text, variable))| {
+            // Without branches, the compiler checks many bytes at a time.
+            let differences =
+                block.iter().zip(text).zip(variable).map(|((byte, text), variable)| {
+                    u8::from(byte != text) & u8::from(kind_of(*byte) & variable == 0)
+                });
+            differences.fold(0, |any, differs| any | differs) == 0
+        })
+    }
+}
+
+/// Returns false if a header or the key adds to the rows of a record's value.
+fn is_self_contained(record: &LogRecord) -> bool {
+    !record.headers.iter().any(|(name, _)| name == STATES_HEADER)
+        && !record.key.as_ref().is_some_and(|key| key.starts_with(br#"{"ROWID":"#))
+}
+
+const fn kind_of(byte: u8) -> u8 {
+    let is_hex_letter = (byte | 0x20).wrapping_sub(b'a') < 6;
+    byte.is_ascii_digit() as u8 * DIGIT + is_hex_letter as u8 * HEX_LETTER
+}
+
+/// Finds the digits of numbers and log positions in valid JSON. Returns, for each byte, the kinds of
+/// byte that can replace it.
+fn variable_bytes(json: &[u8]) -> Vec<u8> {
+    let mut variable = vec![0; json.len()];
+    let (mut at, mut last_string) = (0, &json[..0]);
+    while let Some(byte) = json.get(at) {
+        at += 1;
+        if *byte != b'"' {
+            variable[at - 1] = kind_of(*byte) & DIGIT;
+            continue;
+        }
+        let is_position = json[..at].ends_with(br#"":""#)
+            && POSITIONS.iter().any(|name| name.as_bytes() == last_string);
+        let start = at;
+        while let Some(byte) = json.get(at).filter(|byte| **byte != b'"') {
+            if is_position && kind_of(*byte) != 0 {
+                variable[at] = DIGIT | HEX_LETTER;
+            }
+            at += if *byte == b'\\' { 2 } else { 1 };
+        }
+        last_string = json.get(start..at).unwrap_or_default();
+        at += 1;
+    }
+    variable
+}
+
+/// Reads `null` or a row.
+fn image(input: &mut JsonScanner<'_>, shape: &Shape) -> Option<Option<Row>> {
+    if input.expect("null").is_some() {
+        return Some(None);
+    }
+    input.expect("{")?;
+    let mut row = shape.empty_row();
+    for guess in 0.. {
+        let column = shape.column_of(input.text()?, guess).ok()?;
+        let cell = input.after(":", cell)?;
+        if let Some(at) = column {
+            row[at] = cell;
+        }
+        if input.expect(",").is_none() {
+            break;
+        }
+    }
+    input.expect("}").map(|()| Some(row))
+}
+
+/// Reads a value that is neither an array nor an object.
+#[inline]
+fn cell(input: &mut JsonScanner<'_>) -> Option<Cell<Text>> {
+    match input.0.as_bytes().first()? {
+        b'"' => input.text().map(Text::new).or_else(|| unescaped(input)).map(Cell::Text),
+        b'n' => input.expect("null").map(|()| Cell::Null),
+        _ => {
+            let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+            let word = input.take(input.0.bytes().take_while(is_part).count())?;
+            let is_integer = matches!(word.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit));
+            (is_integer || serde_json::from_str::<&RawValue>(word).is_ok())
+                .then(|| Cell::Text(word.into()))
+        }
+    }
+}
+
+/// Reads a string that has only the common escape sequences.
+fn unescaped(input: &mut JsonScanner<'_>) -> Option<Text> {
+    let mut text = Text::default();
+    input.expect("\"")?;
+    loop {
+        let length = input.0.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+        text.push_str(input.take(length)?);
+        if input.expect("\"").is_some() {
+            return Some(text);
+        }
+        text.push_str(match input.take(2)? {
+            r#"\""# => "\"",
+            r"\\" => "\\",
+            r"\n" => "\n",
+            r"\r" => "\r",
+            r"\t" => "\t",
+            _ => return None,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;
