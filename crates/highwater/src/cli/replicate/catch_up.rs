@@ -12,6 +12,10 @@ use crate::error::{CliError, Exit};
 use crate::output::{items, plain};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The interval for a wait that is about to end.
+pub(super) const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(75);
+/// The lag, in records, that a sink can apply between two polls.
+const SHORT_LAG: u64 = 100_000;
 
 /// Maximum time for which the server may be unreachable, such as during a restart.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -93,24 +97,27 @@ fn outdated_server() -> CliError {
 /// Waits until the sink's target database has confirmed all records before offset `end` of the
 /// trail topic.
 pub(crate) async fn confirmed(api: &Api, sink: &str, end: u64) -> Result<(), CliError> {
-    while !through_outage(async || has_confirmed(api, sink, end).await).await? {
-        tokio::time::sleep(POLL_INTERVAL).await;
+    while let Some(pause) = through_outage(async || next_poll(api, sink, end).await).await? {
+        tokio::time::sleep(pause).await;
     }
     Ok(())
 }
 
-async fn has_confirmed(api: &Api, sink: &str, end: u64) -> Result<bool, CliError> {
+/// Returns the time after which to ask again, or `None` if the target has confirmed the records.
+async fn next_poll(api: &Api, sink: &str, end: u64) -> Result<Option<Duration>, CliError> {
     if sink_offset(api, sink).await?.unwrap_or(0) >= end {
-        return Ok(true);
+        return Ok(None);
     }
+    let lag = number(&api.get(&own_path(sink, "/overview")).await?["lag_records"]);
     // The trail may end with a transaction marker, which the sink's offset does not pass. Counting
     // the remaining records is slow, so it is not done during a known backlog.
-    let overview = api.get(&own_path(sink, "/overview")).await?;
-    if number(&overview["lag_records"]).is_some_and(|records| records > 0) {
-        return Ok(false);
+    match lag {
+        Some(1..SHORT_LAG) => return Ok(Some(SHORT_POLL_INTERVAL)),
+        Some(SHORT_LAG..) => return Ok(Some(POLL_INTERVAL)),
+        Some(0) | None => {}
     }
     let trail = trail_end(api, sink).await?;
-    Ok(trail.is_drained && trail.offset >= end)
+    Ok((!trail.is_drained || trail.offset < end).then_some(POLL_INTERVAL))
 }
 
 /// The end offset of the trail topic that a sink reads, and whether the sink has reached it.

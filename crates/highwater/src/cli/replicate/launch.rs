@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use axum::http::Method;
+use futures_util::future::join;
 use highwater_connector::qualified_name;
 use highwater_verify::{Database, Listed, TableName};
 use serde_json::{Value, json};
@@ -157,9 +158,23 @@ impl Launch<'_> {
         let Self { api, plan, source_config, sink_config, .. } = *self;
         let kept = |error| self.with_removal(error);
         let old_source = self.stored[0].as_ref().or(Some(source_config));
-        capture::start(api, &plan.name, (source_config, plan.key(PASSWORD)), old_source)
-            .await
-            .map_err(kept)?;
+        let old_sink = self.stored[1].as_ref().or(Some(sink_config));
+        let source_settings = (source_config, plan.key(PASSWORD));
+        let mut source = Box::pin(capture::start(api, &plan.name, source_settings, old_source));
+        let sink = Box::pin(capture::start(api, self.sink, (sink_config, SINK_PASSWORD), old_sink));
+        // The sink of a new pipeline starts while the command still watches the source's first reads.
+        let is_new = self.stored[0].is_none() && !created.has_history && created.is_sink_new;
+        tokio::select! {
+            started = &mut source => started.map_err(kept)?,
+            () = until_running(api, &plan.name), if is_new => {
+                let (source, sink) = join(source, sink).await;
+                if source.is_err() {
+                    // The next run recognises a new sink by this state. The source's error matters more.
+                    let _ = api.call(Method::PUT, &path(self.sink, "/stop"), None).await;
+                }
+                return source.and(sink).map_err(kept);
+            }
+        }
         if created.has_history
             && created.is_sink_new
             && has_snapshot_rows(source_config)
@@ -167,8 +182,7 @@ impl Launch<'_> {
         {
             self.snapshot_again(tables).await.map_err(kept)?;
         }
-        let old_sink = self.stored[1].as_ref().or(Some(sink_config));
-        capture::start(api, self.sink, (sink_config, SINK_PASSWORD), old_sink).await.map_err(kept)
+        sink.await.map_err(kept)
     }
 
     /// Requests a new snapshot from an existing source connector, to fill the target of a new sink.
@@ -253,6 +267,14 @@ impl Launch<'_> {
             Output::Json => output::note(&text),
         }
         Ok(())
+    }
+}
+
+/// Waits until a connector's task runs. Failures are left to the caller's own watch.
+async fn until_running(api: &Api, name: &str) {
+    let runs = |status: Value| status["tasks"][0]["state"] == "RUNNING";
+    while !api.get(&path(name, "/status")).await.is_ok_and(runs) {
+        tokio::time::sleep(catch_up::SHORT_POLL_INTERVAL).await;
     }
 }
 
