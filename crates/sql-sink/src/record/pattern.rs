@@ -23,7 +23,7 @@ const MAX_MISSES: u32 = 256;
 const PAUSE_RECORDS: u32 = 10_000;
 
 /// The number of bytes that are compared at a time.
-const BLOCK: usize = 64;
+const BLOCK: usize = 32;
 
 const BEFORE: &str = r#"{"before":"#;
 const AFTER: &str = r#","after":"#;
@@ -139,16 +139,22 @@ impl Patterns {
 impl Pattern {
     fn matches_suffix(&self, value: &[u8]) -> bool {
         let Some(start) = value.len().checked_sub(self.text.len()) else { return false };
-        let expected = self.text.chunks(BLOCK).zip(self.variable.chunks(BLOCK));
-        value[start..].chunks(BLOCK).zip(expected).all(|(block, (text, variable))| {
-            // Without branches, the compiler checks many bytes at a time.
-            let differences =
-                block.iter().zip(text).zip(variable).map(|((byte, text), variable)| {
-                    u8::from(byte != text) & u8::from(kind_of(*byte) & variable == 0)
-                });
-            differences.fold(0, |any, differs| any | differs) == 0
-        })
+        let [(blocks, rest), (texts, text), (variables, variable)] =
+            [&value[start..], &self.text, &self.variable].map(<[u8]>::as_chunks::<BLOCK>);
+        let expected = texts.iter().zip(variables);
+        blocks.iter().zip(expected).all(|(block, (text, variable))| matches(block, text, variable))
+            && matches(rest, text, variable)
     }
+}
+
+/// Returns true if `bytes` differs from `text` only as `variable` allows. It has no branches, so
+/// that the compiler checks a block at a time.
+#[inline(always)]
+fn matches(bytes: &[u8], text: &[u8], variable: &[u8]) -> bool {
+    let differences = bytes.iter().zip(text).zip(variable).map(|((byte, text), variable)| {
+        u8::from(byte != text) & u8::from(kind_of(*byte) & variable == 0)
+    });
+    differences.fold(0, |any, differs| any | differs) == 0
 }
 
 /// Returns false if a header or the key adds to the rows of a record's value.
@@ -159,7 +165,7 @@ fn is_self_contained(record: &LogRecord) -> bool {
 
 const fn kind_of(byte: u8) -> u8 {
     let is_hex_letter = (byte | 0x20).wrapping_sub(b'a') < 6;
-    byte.is_ascii_digit() as u8 * DIGIT + is_hex_letter as u8 * HEX_LETTER
+    (byte.is_ascii_digit() as u8 * DIGIT) | (is_hex_letter as u8 * HEX_LETTER)
 }
 
 /// Finds the digits of numbers and log positions in valid JSON. Returns, for each byte, the kinds of

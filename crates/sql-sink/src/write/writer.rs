@@ -31,9 +31,6 @@ const IDLE_CHECK: Duration = Duration::from_secs(5);
 /// last attempt, the task restarts with a backoff.
 const ATTEMPTS: u32 = 3;
 
-/// The number of entries from which a written batch is freed on another thread.
-const LARGE_BATCH: usize = 1_000;
-
 /// A group of queued records, with the semaphore permit that reserves their space in the writer's
 /// queue.
 pub(super) struct Parcel {
@@ -109,7 +106,7 @@ impl Writer {
                 let rest = self.prepare(&mut batch).await?;
                 pending.splice(..0, rest);
                 self.write(&mut batch).await?;
-                discard(&mut batch);
+                batch.clear();
                 self.check_copies().await?;
                 self.progress.send_modify(|it| it.batches += u64::from(self.is_open));
             } else {
@@ -360,13 +357,4 @@ impl Writer {
             .for_each(|it| it.1.commits += 1);
         Ok(())
     }
-}
-
-/// Empties a written batch. The target would be idle while this task freed a large one.
-fn discard(batch: &mut Vec<Entry>) {
-    if batch.len() < LARGE_BATCH {
-        return batch.clear();
-    }
-    let written = std::mem::replace(batch, Vec::with_capacity(batch.capacity()));
-    tokio::task::spawn_blocking(move || drop(written));
 }
