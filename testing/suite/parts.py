@@ -44,6 +44,8 @@ TOOLS = [
 LONGEST = [
     "cargo/oracle/replay",
     "clippy",
+    "console/build",
+    "console/repair",
     "console",
     "demo-mysql",
     "demo-apache",

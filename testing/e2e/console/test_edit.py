@@ -1,5 +1,7 @@
 """The pages that edit, stop and delete a connector."""
 
+# suite: part=console/build
+
 import base64
 import json
 import re

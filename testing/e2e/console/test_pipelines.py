@@ -1,5 +1,7 @@
 """The overview shows what feeds what, where a pipeline is broken, and only what the visitor may describe."""
 
+# suite: part=console/repair
+
 import json
 import re
 import signal

@@ -1,5 +1,7 @@
 """The buttons of a remedy, its copy buttons, dead letters and a webhook's attempts."""
 
+# suite: part=console/repair
+
 import json
 import re
 

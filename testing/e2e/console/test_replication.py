@@ -1,5 +1,7 @@
 """A sink's Target tab: its target and tables, a replication's progress, and its comparison."""
 
+# suite: part=console/repair
+
 import json
 import re
 from urllib.parse import quote

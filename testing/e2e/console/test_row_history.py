@@ -1,5 +1,7 @@
 """The history of one row: the REST route, `highwater history` and the console's page."""
 
+# suite: part=console/repair
+
 import json
 import signal
 import subprocess

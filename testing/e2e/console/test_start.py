@@ -1,5 +1,7 @@
 """The guided start: from a database URL to a stream, a webhook, another database and Iceberg."""
 
+# suite: part=console/build
+
 import json
 import os
 import re

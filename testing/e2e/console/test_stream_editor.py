@@ -1,5 +1,7 @@
 """The pages that create, edit and delete a stream, and the preview of its rules."""
 
+# suite: part=console/build
+
 import json
 
 from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link, press
