@@ -222,7 +222,10 @@ impl Accumulator {
                     return Ok(());
                 }
                 state.check()?;
+                // The caller adds no record while it waits, so lingering would gain nothing.
+                state.hurry();
             }
+            self.shared.work.notify_one();
             self.shared.progress(LOOK_AGAIN).await;
         }
     }

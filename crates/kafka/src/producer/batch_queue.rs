@@ -208,6 +208,11 @@ impl BatchQueue {
         self.hurried = !self.filling.is_empty();
     }
 
+    /// Returns true if a partly filled batch waits for its `linger` time.
+    pub(super) fn is_lingering(&self) -> bool {
+        !self.hurried && !self.filling.is_empty()
+    }
+
     /// Returns true if the next batch should be sent without waiting for `linger`, because traffic
     /// is light and few batches are in flight.
     pub(super) fn is_idle(&self, linger: Duration) -> bool {

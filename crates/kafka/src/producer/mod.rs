@@ -7,6 +7,7 @@ mod accumulator;
 mod ack_order;
 pub(crate) mod at_least_once;
 mod batch_queue;
+mod pacer;
 pub(crate) mod partitioner;
 mod sender;
 mod shared_state;
@@ -86,7 +87,8 @@ pub struct WriterSettings {
     /// Maximum time that a record may stay unacknowledged before the writer fails.
     pub delivery_timeout: Duration,
     /// Maximum time that a batch waits for more records before it is sent. If this is at most 5 ms,
-    /// a non-transactional writer with little traffic sends immediately.
+    /// a non-transactional writer with little traffic sends earlier: a short burst immediately, and
+    /// a steady flow every 3.5 ms.
     pub linger: Duration,
     /// Maximum size of a Produce request, in bytes. The broker separately enforces each topic's own
     /// size limit.
@@ -153,6 +155,7 @@ pub trait Writer: Send + Sync {
     fn acknowledged(&mut self) -> Result<Vec<Acknowledgement>, KafkaError>;
 
     /// Waits until [`Self::acknowledged`] has something to return, or no record is outstanding.
+    /// Records that wait for `linger` are sent immediately.
     async fn ready(&mut self) -> Result<(), KafkaError>;
 
     /// Writes records that store source offsets, and waits for their acknowledgement. A

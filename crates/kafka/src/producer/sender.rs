@@ -147,9 +147,8 @@ impl Sender {
             state.expire(now, self.delivery_timeout);
             state.check().ok()?;
             // Records of a transaction wait for its commit anyway.
-            if self.transactions.is_none() && state.queues.iter().all(|it| it.is_idle(self.linger))
-            {
-                state.hurry();
+            if self.transactions.is_none() {
+                wake = state.hurry_if_idle(now, self.linger).unwrap_or(wake);
             }
             state.queues.len()
         };

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::ack_order::{AckOrder, InFlightLimits, StoredAt};
 use super::batch_queue::{BatchQueue, Producer, Run};
+use super::pacer::Pacer;
 use crate::{KafkaError, Lease, OutgoingRecord};
 
 /// The kind of record that a writer sends. Data records and offset records are numbered and
@@ -35,6 +36,10 @@ pub(super) struct State {
     last: usize,
     batch_limit: usize,
     compression: Compression,
+    pacer: Pacer,
+    /// The time until which the pacer delays the waiting records. The first record after that time
+    /// wakes the sender, because a timer can be two milliseconds late.
+    delayed_until: Option<Instant>,
     /// The producer id and epoch; `None` until the cluster assigns them.
     pub(super) producer: Option<Producer>,
     /// The latest retriable error that concerns no single queue, such as a failed InitProducerId.
@@ -99,8 +104,9 @@ impl State {
         // Connectors share the offsets topic, so one connector's setting does not apply to it.
         let codec = if book == RecordClass::Records { self.compression } else { Compression::None };
         let at = self.queue_of(&record.topic, partition, codec);
-        let queue = self.queues.get_mut(at)?;
-        Some((sequence, queue.push(record, book, sequence, now)))
+        let starts_batch = self.queues.get_mut(at)?.push(record, book, sequence, now);
+        let ends_delay = self.delayed_until.take_if(|until| *until <= now).is_some();
+        Some((sequence, starts_batch || ends_delay))
     }
 
     fn queue_of(&mut self, topic: &Arc<str>, partition: i32, codec: Compression) -> usize {
@@ -156,6 +162,21 @@ impl State {
             queue.hurry();
         }
     }
+
+    /// Calls [`Self::hurry`] if traffic is light and the pacer allows it. If the pacer delays the
+    /// waiting records, returns the time at which to call this again.
+    pub(super) fn hurry_if_idle(&mut self, now: Instant, linger: Duration) -> Option<Instant> {
+        self.delayed_until = None;
+        if self.queues.iter().all(|queue| queue.is_idle(linger))
+            && self.queues.iter().any(BatchQueue::is_lingering)
+        {
+            match self.pacer.admit(now) {
+                Ok(()) => self.hurry(),
+                Err(until) => self.delayed_until = Some(until),
+            }
+        }
+        self.delayed_until
+    }
 }
 
 /// A writer's state, with the notifications between the writer and its sender.
@@ -183,6 +204,8 @@ impl SharedState {
             last: 0,
             batch_limit,
             compression,
+            pacer: Pacer::default(),
+            delayed_until: None,
             producer: None,
             trouble: None,
             lease,
@@ -209,6 +232,11 @@ mod tests {
 
     fn shared() -> SharedState {
         SharedState::new(InFlightLimits { records: 10, bytes: 1000 }, 1000, Compression::None, None)
+    }
+
+    fn record(topic: &str) -> OutgoingRecord {
+        let topic = Arc::from(topic);
+        OutgoingRecord { topic, partition: Some(0), key: None, value: None, headers: Vec::new() }
     }
 
     fn send(state: &mut State, book: RecordClass) -> u64 {
@@ -258,14 +286,7 @@ mod tests {
         let mut state = shared.state();
         let now = Instant::now();
         for topic in ["trail", "other"] {
-            let record = OutgoingRecord {
-                topic: Arc::from(topic),
-                partition: Some(0),
-                key: None,
-                value: None,
-                headers: Vec::new(),
-            };
-            state.enter(RecordClass::Records, &record, 0, now).unwrap();
+            state.enter(RecordClass::Records, &record(topic), 0, now).unwrap();
         }
         let producer = Producer { id: 1, epoch: 0, transactional: false };
         let trail = state.queues.first_mut().unwrap();
@@ -275,6 +296,34 @@ mod tests {
         state.queues.get_mut(1).unwrap().trouble = Some("cut".to_owned());
         state.expire(now + Duration::from_secs(6), Duration::from_secs(5));
         assert!(state.check().unwrap_err().to_string().ends_with("within 5000 ms"));
+    }
+
+    #[test]
+    fn a_delayed_record_is_sent_with_the_first_record_after_the_delay() {
+        let (bounds, linger) =
+            (InFlightLimits { records: 99, bytes: 9999 }, Duration::from_millis(5));
+        let shared = SharedState::new(bounds, 1000, Compression::None, None);
+        let (mut state, now) = (shared.state(), Instant::now());
+        let producer = Producer { id: 1, epoch: 0, transactional: false };
+        let wakes_sender = |state: &mut State, now| {
+            state.enter(RecordClass::Records, &record("trail"), 0, now).unwrap().1
+        };
+        let delay = (0..20).find_map(|_| {
+            assert!(wakes_sender(&mut state, now));
+            state.hurry_if_idle(now, linger).or_else(|| {
+                let (sequence, _) = state.queues[0].next(producer, now, linger).unwrap().unwrap();
+                state.queues[0].stored(sequence, now);
+                assert_eq!(state.hurry_if_idle(now, linger), None, "no record waits");
+                None
+            })
+        });
+        let until = delay.unwrap();
+        assert!(until < now + linger && !state.queues[0].is_ready(now, linger));
+        assert!(state.queues[0].is_ready(now, Duration::ZERO), "linger.ms=0 turns the delay off");
+        assert!(!wakes_sender(&mut state, now));
+        assert!(wakes_sender(&mut state, until));
+        assert_eq!(state.hurry_if_idle(until, linger), None);
+        assert!(state.queues[0].is_ready(until, linger));
     }
 
     #[test]

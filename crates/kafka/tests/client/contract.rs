@@ -77,7 +77,9 @@ async fn acknowledged(writer: &mut dyn Writer, count: usize) -> Vec<Acknowledgem
 /// offsets.
 pub(crate) async fn acknowledges_in_order_what_is_there(make: Make, server: &mut Server) {
     server.create_trail().await;
-    let mut writer = make(&settings(server)).unwrap();
+    // A caller that waits for an acknowledgement does not wait for the linger time.
+    let linger = Duration::from_secs(3600);
+    let mut writer = make(&WriterSettings { linger, ..settings(server) }).unwrap();
     writer.begin().await.unwrap();
     for value in 1..=1000 {
         assert_eq!(writer.send(record("trail", value)).await.unwrap(), value);

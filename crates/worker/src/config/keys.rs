@@ -214,7 +214,8 @@ const SENDING_KEYS: &[ConfigKey] = &[
         Some("5"),
         Importance::Low,
         "Time in milliseconds to wait for more records before a batch is sent. At 5 or less, an at-least-once \
-         task with a light flow sends at once while at most one batch is in flight.",
+         task with a light flow sends earlier: a short burst at once, and a steady flow every 3.5 ms. At 0, \
+         it never waits.",
     ),
     ConfigKey::new(
         DELIVERY_TIMEOUT,
