@@ -361,6 +361,24 @@ class Postgres(Behaviour, SinkTest):
         self.replicate({"schema.evolution": "basic", "time.truncate.enabled": "true"})
         self.fails("SQL_SINK_RECORD")
 
+    def test_a_tombstone_in_a_shared_topic_deletes_from_its_own_table(self):
+        self.source("CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1), (2)")
+        topic = f"{self.name}.shared"
+        router = {
+            "type": "org.apache.kafka.connect.transforms.RegexRouter",
+            "regex": ".*public.*",
+            "replacement": topic,
+        }
+        source = {"topic.routing": "table", "transforms": "one"} | {f"transforms.one.{k}": v for k, v in router.items()}
+        self.replicate({"topics": topic}, source)
+        rows = "SELECT 't', id FROM t UNION ALL SELECT 'u', id FROM u"
+        self.shows(rows, "t|1", "u|1", "u|2")
+        first = json.loads(self.shell(f"kcat -C -b {self.server.kafka} -t {topic} -c 1 -J"))
+        header = first["headers"][first["headers"].index("hw") + 1]
+        command = f"kcat -P -b {self.server.kafka} -t {topic} -Z -K '|' -H 'hw={header}' -H hw.table=public.u"
+        self.shell(command, text='{"id":1}|\n')
+        self.shows(rows, "t|1", "u|2")
+
     def test_a_first_tombstone_is_not_lost(self):
         self.highwater("topic", "create", self.name)
         headers = """-H 'hw={"v":1,"g":"0000000000000001","pos":"1","i":0}' -H hw.table=public.t"""

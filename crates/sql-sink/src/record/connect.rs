@@ -4,10 +4,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use highwater_cdc::decode::Operation;
+use highwater_cdc::decode::{Operation, TABLE_HEADER};
 use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Type, Value};
 
 use super::connect_value::{column_type, is_placeholder, text};
+use super::decoder::header;
 use super::naming::SourceNames;
 use super::shape::{COORDINATES, Fields};
 use super::{Cell, Event, Provenance, Row, Shape};
@@ -168,10 +169,8 @@ impl ConnectReader {
         Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
     }
 
-    /// Remembers the source table of a topic's latest record. Called for records that this reader
+    /// Remembers a source table of a topic, for its tombstones. Called for records that this reader
     /// did not decode itself.
-    ///
-    /// A tombstone names no table, so it is applied to the remembered table.
     pub(super) fn remember(&mut self, topic: &Arc<str>, source: impl FnOnce() -> SourceNames) {
         if !self.sources.contains_key(topic) {
             self.sources.insert(Arc::clone(topic), source());
@@ -186,7 +185,12 @@ impl ConnectReader {
             self.sources.insert(Arc::clone(&record.topic), source.clone());
             return source;
         }
-        self.sources.get(&record.topic).cloned().unwrap_or_default()
+        let known = self.sources.get(&record.topic).cloned().unwrap_or_default();
+        // Several tables can share a topic, so the known table need not be the tombstone's.
+        match header(&record.original, TABLE_HEADER).filter(|_| known.table.is_some()) {
+            Some(table) => known.with_table(&String::from_utf8_lossy(table)),
+            None => known,
+        }
     }
 
     fn shape(

@@ -42,7 +42,7 @@ pub(crate) struct Decoder {
     connect: ConnectReader,
 }
 
-fn header<'a>(record: &'a LogRecord, name: &str) -> Option<&'a [u8]> {
+pub(super) fn header<'a>(record: &'a LogRecord, name: &str) -> Option<&'a [u8]> {
     record.headers.iter().find(|(own, _)| own == name).map(|(_, value)| &value[..])
 }
 
