@@ -5,7 +5,7 @@
 use std::mem::{Discriminant, discriminant};
 
 use super::batch::present;
-use super::{Binding, Verb, join, steps};
+use super::{Binding, Column, Verb, join, steps};
 use crate::record::Action;
 
 /// A `COPY` statement, and the kind of change that it can write.
@@ -26,7 +26,9 @@ impl CopyIn {
         let listed = step.inserted();
         // COPY ignores rules, and does not store the values of a partition's key.
         let is_plain = !binding.table.is_linked && binding.list.is_none();
-        if !is_plain || listed.is_empty() || !matches!(step.verb, Verb::Insert | Verb::Upsert) {
+        let inserts = !listed.is_empty() && matches!(step.verb, Verb::Insert | Verb::Upsert);
+        let reads_differently = |at: &usize| binding.column(*at).is_some_and(has_interval_fields);
+        if !is_plain || !inserts || listed.iter().any(reads_differently) {
             return None;
         }
         let names = join(&listed, ", ", |at| binding.quoted(*at).to_owned());
@@ -43,6 +45,12 @@ impl CopyIn {
         push_line(data, self.listed.iter().map(|at| row[*at].text()));
         true
     }
+}
+
+/// Returns true for a type such as `interval minute to second`. `COPY` reads `1:30` according to
+/// those fields, while the other statements read it as hours and minutes.
+fn has_interval_fields(column: &Column) -> bool {
+    column.declared.starts_with("interval ")
 }
 
 fn push_line<'a>(data: &mut Vec<u8>, values: impl Iterator<Item = Option<&'a str>>) {
