@@ -91,6 +91,14 @@ class FirstCopy(SinkTest):
         self.shows("SELECT count(*), sum(price) FROM w", "599|898.5")
         self.assertGreater(self.copies(), 5)
 
+    def test_an_interval_is_read_alike_in_every_batch(self):
+        self.source(
+            "CREATE TABLE i AS SELECT generate_series(1, 200) id, '1:30' span; ALTER TABLE i ADD PRIMARY KEY (id)"
+        )
+        self.target("CREATE TABLE i (id int PRIMARY KEY, span interval minute to second)")
+        self.replicate(SMALL_BATCHES)
+        self.shows("SELECT span, count(*) FROM i GROUP BY span", "01:30:00|200")
+
     def test_a_missing_privilege_is_named(self):
         self.prepare(target="REVOKE INSERT ON w FROM sink")
         self.replicate(SMALL_BATCHES)
@@ -120,10 +128,30 @@ class FirstCopy(SinkTest):
         records = self.shell(f"kcat -C -e -q -b {self.server.kafka} -t {self.topic}")
         self.assertGreaterEqual(records.count('"table":"w"'), 3000)
 
-    def test_replicate_compresses_a_new_trail(self):
-        self.prepare()
+    def run_replicate(self, name, *flags, code=0):
+        """Returns the command's errors and warnings."""
         address = f"postgres://open@127.0.0.1:{self.cluster.port}"
         urls = [f"{address}/{self.name}", f"{address}/{self.copy}"]
-        self.highwater("replicate", *urls, "--name", "packed", "--until-caught-up")
+        done = self.server.run(["replicate", *urls, "--name", name, "--until-caught-up", *flags])
+        self.assertEqual(done.returncode, code, done.stderr)
+        return done.stderr
+
+    def test_replicate_warns_of_skipped_rows(self):
+        self.prepare(target="ALTER TABLE w ADD CHECK (id <> 400)")
+        warnings = self.run_replicate("tolerant", "--sink-set", "errors.tolerance=all")
+        self.assertIn("records skipped by connector tolerant-sink: 1", warnings)
+
+    def test_replicate_continues_after_the_source_failed_in_its_snapshot(self):
+        self.prepare()
+        self.source("UPDATE w SET raw = convert_to(repeat('x', 20000), 'UTF8') WHERE id = 400")
+        limit = "producer.override.max.request.size"
+        self.assertIn("RECORD_TOO_LARGE", self.run_replicate("failing", "--set", f"{limit}=10000", code=1))
+        self.highwater("topic", "set", "failing", "max.message.bytes=100000")
+        self.run_replicate("failing", "--set", f"{limit}=100000")
+        self.assertEqual(self.target(CHECKSUM), self.source(CHECKSUM))
+
+    def test_replicate_compresses_a_new_trail(self):
+        self.prepare()
+        self.assertNotIn("skipped", self.run_replicate("packed"))
         self.assertEqual(self.target(CHECKSUM), self.source(CHECKSUM))
         self.assertIn(4, self.codecs("packed"))

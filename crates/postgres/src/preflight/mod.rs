@@ -368,7 +368,7 @@ fn refusal(
     remedy: impl Into<String>,
 ) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Source, what, remedy)
-        .keeping("everything: nothing was changed in the database")
+        .keeping("everything: nothing was changed in the source database")
 }
 
 #[cfg(test)]

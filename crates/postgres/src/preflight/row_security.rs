@@ -18,7 +18,7 @@ pub(crate) fn check(settings: &Settings, inventory: &Inventory) -> Result<(), Co
         return Ok(());
     }
     Err(error(&settings.login.user, &hidden)
-        .keeping("everything: nothing was changed in the database"))
+        .keeping("everything: nothing was changed in the source database"))
 }
 
 /// Returns the error for tables that may hide rows from `user`.

@@ -53,6 +53,7 @@ pub(super) async fn show(
     // The barrier's own check may have found a problem, such as a table that cannot be published.
     print_new_warnings(api, names.source, &source_warnings).await;
     print_new_warnings(api, names.sink, &sink_warnings).await;
+    print_skipped(api, names).await;
     let line = match format {
         Output::Text => "The target has caught up.".to_owned(),
         Output::Json => {
@@ -62,6 +63,20 @@ pub(super) async fn show(
         }
     };
     Ok(output::line(&line)?)
+}
+
+/// Warns of records that a connector has skipped, because "caught up" suggests a complete copy.
+async fn print_skipped(api: &Api, Connectors { source, sink }: Connectors<'_>) {
+    for name in [source, sink] {
+        let overview = api.get(&own_path(name, "/overview")).await.unwrap_or_default();
+        let Some(count) = overview["skipped"].as_str().filter(|count| *count != "0") else {
+            continue;
+        };
+        output::note(&format!(
+            "warning  the target may differ from the source; records skipped by connector {name}: {}",
+            grouped(count)
+        ));
+    }
 }
 
 /// Prints the pipeline's progress repeatedly, until an error occurs.
@@ -102,17 +117,18 @@ async fn follow(
 
 /// Returns the pipeline's progress. 64-bit numbers are strings (rule U1), and unknown ones are null.
 async fn state(api: &Api, Connectors { source, sink }: Connectors<'_>) -> Result<Value, CliError> {
-    let facts = async |name| {
-        let status = api.get(&path(name, "/status")).await?;
-        Ok::<_, CliError>(status["tasks"][0]["highwater"]["facts"].clone())
-    };
+    let status = async |name| api.get(&path(name, "/status")).await;
     let overview = async |name| api.get(&own_path(name, "/overview")).await;
-    let (read, written) = (facts(source).await?, facts(sink).await?);
+    let statuses = [status(source).await?, status(sink).await?];
+    let tasks = statuses.each_ref().map(|status| &status["tasks"][0]);
+    let [read, written] = tasks.map(|task| &task["highwater"]["facts"]);
+    let source_state = tasks[0].get("state").unwrap_or(&statuses[0]["connector"]["state"]);
     let (reading, writing) = (overview(source).await?, overview(sink).await?);
     let lags = [&reading, &writing].map(|overview| overview["lag_seconds"].as_f64());
     Ok(json!({
         "source": source,
         "sink": sink,
+        "source_state": source_state,
         "snapshot_table": read["snapshot_table"],
         "snapshot_rows": read["snapshot_rows"],
         "snapshot_rows_estimate": read["snapshot_rows_estimate"],
@@ -138,12 +154,28 @@ fn sentence(state: &Value) -> String {
     let seconds = state["lag_seconds"].as_f64().filter(|it| *it >= 1.0).map(units::duration);
     let lag = count("lag_records").map(|records| format!("{records} records"));
     let lag: Vec<_> = lag.into_iter().chain(seconds).collect();
+    let phase = match state["source_state"].as_str() {
+        Some("RUNNING") | None => snapshot.unwrap_or_else(|| "streaming".to_owned()),
+        Some(other) => format!("the source connector is {other}"),
+    };
     let parts = [
         left.map(|left| format!("about {left} left")),
-        snapshot.or_else(|| Some("streaming".to_owned())),
+        Some(phase),
         others.map(|tables| format!("{} more tables", tables - 1)),
         count("rows_written").map(|rows| format!("{rows} rows written")),
         Some(format!("lag {}", if lag.is_empty() { "unknown".to_owned() } else { lag.join(", ") })),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_running_source_is_said_to_stream() {
+        let line = |state| sentence(&json!({ "source_state": state, "lag_records": "0" }));
+        assert_eq!(line("RUNNING"), "streaming; lag 0 records");
+        assert_eq!(line("RESTARTING"), "the source connector is RESTARTING; lag 0 records");
+    }
 }
