@@ -5,12 +5,12 @@
 # suite: part=demo-damage only=.Postgres.test_notices_damage full
 # suite: part=nosuppress only=.Postgres.test_fails_without_suppression full
 # suite: part=demo-exactly-once only=.Postgres.test_exactly_once full
-# suite: part=demo-mysql only=.Mysql.test_notices_damage timeout=3600
+# suite: part=demo-mysql only=.Mysql.test_notices_damage full timeout=3600
 # suite: part=demo-mysql-8.4 only=.Mysql.test_passes mysql=8.4 full
 # suite: part=demo-mysql-exactly-once only=.Mysql.test_exactly_once full
 # suite: part=demo-oracle only=.Oracle.
 # suite: part=demo-servicenow only=.ServiceNow.
-# suite: part=demo-sqlserver only=.SqlServer.test_passes
+# suite: part=demo-sqlserver only=.SqlServer.test_passes full
 # suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full
 # suite: part=demo-sqlserver-exactly-once only=.SqlServer.test_exactly_once full
 # suite: part=replicate/postgres only=.Replicate.test_passes

@@ -47,7 +47,6 @@ LONGEST = [
     "console/build",
     "console/repair",
     "console",
-    "demo-mysql",
     "demo-apache",
     "demo",
     "demo-oracle",

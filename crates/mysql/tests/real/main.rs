@@ -2,7 +2,8 @@
 
 // suite: skip=mysql_only::,gtid_mode::
 // suite: part=8.0.33 mysql=8.0.33 skip=mariadb_only:: repeat full
-// suite: part=8.4 mysql=8.4 skip=mariadb_only:: repeat
+// suite: part=8.4 mysql=8.4 only=mysql_only::,gtid_mode::,values::,convergence::,conformance:: repeat
+// suite: part=8.4/rest mysql=8.4 skip=mariadb_only::,mysql_only::,gtid_mode::,values::,convergence::,conformance:: repeat full
 // suite: part=9.6 mysql=9.6 skip=mariadb_only:: repeat full
 
 #![allow(
