@@ -139,7 +139,7 @@ class FirstCopy(SinkTest):
     def test_replicate_warns_of_skipped_rows(self):
         self.prepare(target="ALTER TABLE w ADD CHECK (id <> 400)")
         warnings = self.run_replicate("tolerant", "--sink-set", "errors.tolerance=all")
-        self.assertIn("records skipped by connector tolerant-sink: 1", warnings)
+        self.assertIn("records that tolerant-sink has skipped since it started: 1", warnings)
 
     def test_replicate_continues_after_the_source_failed_in_its_snapshot(self):
         self.prepare()

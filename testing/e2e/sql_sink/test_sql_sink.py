@@ -370,7 +370,7 @@ class Postgres(Behaviour, SinkTest):
             "replacement": topic,
         }
         source = {"topic.routing": "table", "transforms": "one"} | {f"transforms.one.{k}": v for k, v in router.items()}
-        self.replicate({"topics": topic}, source)
+        self.replicate({"topics": topic}, source | {"tombstones.on.delete": "false"})
         rows = "SELECT 't', id FROM t UNION ALL SELECT 'u', id FROM u"
         self.shows(rows, "t|1", "u|1", "u|2")
         first = json.loads(self.shell(f"kcat -C -b {self.server.kafka} -t {topic} -c 1 -J"))
@@ -378,6 +378,12 @@ class Postgres(Behaviour, SinkTest):
         command = f"kcat -P -b {self.server.kafka} -t {topic} -Z -K '|' -H 'hw={header}' -H hw.table=public.u"
         self.shell(command, text='{"id":1}|\n')
         self.shows(rows, "t|1", "u|2")
+        # This tombstone follows the delete of an equal key, but is not part of that delete.
+        self.source("INSERT INTO t VALUES (2); DELETE FROM t WHERE id = 1")
+        self.source("DELETE FROM t WHERE id = 2")
+        self.shows(rows, "u|2")
+        self.shell(command, text='{"id":2}|\n')
+        self.shows(rows)
 
     def test_a_first_tombstone_is_not_lost(self):
         self.highwater("topic", "create", self.name)

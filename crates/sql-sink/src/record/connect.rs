@@ -103,8 +103,8 @@ struct Known {
 #[derive(Default)]
 pub(super) struct ConnectReader {
     shapes: HashMap<Arc<str>, Vec<Known>>,
-    /// The source table of each topic's last record. It is kept because a tombstone does not name
-    /// its table.
+    /// The source table of an earlier record of each topic. It supplies the names that a tombstone
+    /// lacks.
     sources: HashMap<Arc<str>, SourceNames>,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::apply::PartitionState;
-use highwater_cdc::decode::hw_header;
+use highwater_cdc::decode::{TABLE_HEADER, hw_header};
 use highwater_connector::{
     Begin, Fact, Hw, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
     SinkTask, TopicPartition,
@@ -143,7 +143,9 @@ impl SqlSinkTask {
         // from the previous record.
         let is_echo = original.value.is_none()
             && state.deleted_key.is_some()
-            && state.deleted_key == original.key;
+            && state.deleted_key == original.key
+            // A snapshot's tombstone can be for another table of the topic.
+            && !original.headers.iter().any(|(name, _)| name == TABLE_HEADER);
         let decoded = match is_echo {
             true => Ok(Decoded::default()),
             false => self.decoder.decode((&self.settings, context), record, hw.as_ref()).await,

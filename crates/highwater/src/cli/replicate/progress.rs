@@ -73,7 +73,7 @@ async fn print_skipped(api: &Api, Connectors { source, sink }: Connectors<'_>) {
             continue;
         };
         output::note(&format!(
-            "warning  the target may differ from the source; records skipped by connector {name}: {}",
+            "warning  the target may differ from the source; records that {name} has skipped since it started: {}",
             grouped(count)
         ));
     }
