@@ -148,7 +148,7 @@ impl Sender {
             state.check().ok()?;
             // Records of a transaction wait for its commit anyway.
             if self.transactions.is_none() {
-                wake = state.hurry_if_idle(now, self.linger).unwrap_or(wake);
+                state.hurry_if_idle(now, self.linger);
             }
             state.queues.len()
         };

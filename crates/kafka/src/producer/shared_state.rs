@@ -38,7 +38,8 @@ pub(super) struct State {
     compression: Compression,
     pacer: Pacer,
     /// The time until which the pacer delays the waiting records. The first record after that time
-    /// wakes the sender, because a timer can be two milliseconds late.
+    /// wakes the sender; without one, they wait for `linger`. A timer would often fire as a record
+    /// arrives, and send the batch just before that record joins it.
     delayed_until: Option<Instant>,
     /// The producer id and epoch; `None` until the cluster assigns them.
     pub(super) producer: Option<Producer>,
@@ -163,9 +164,8 @@ impl State {
         }
     }
 
-    /// Calls [`Self::hurry`] if traffic is light and the pacer allows it. If the pacer delays the
-    /// waiting records, returns the time at which to call this again.
-    pub(super) fn hurry_if_idle(&mut self, now: Instant, linger: Duration) -> Option<Instant> {
+    /// Calls [`Self::hurry`] if traffic is light and the pacer allows it.
+    pub(super) fn hurry_if_idle(&mut self, now: Instant, linger: Duration) {
         self.delayed_until = None;
         if self.queues.iter().all(|queue| queue.is_idle(linger))
             && self.queues.iter().any(BatchQueue::is_lingering)
@@ -175,7 +175,6 @@ impl State {
                 Err(until) => self.delayed_until = Some(until),
             }
         }
-        self.delayed_until
     }
 }
 
@@ -310,10 +309,12 @@ mod tests {
         };
         let delay = (0..20).find_map(|_| {
             assert!(wakes_sender(&mut state, now));
-            state.hurry_if_idle(now, linger).or_else(|| {
+            state.hurry_if_idle(now, linger);
+            state.delayed_until.or_else(|| {
                 let (sequence, _) = state.queues[0].next(producer, now, linger).unwrap().unwrap();
                 state.queues[0].stored(sequence, now);
-                assert_eq!(state.hurry_if_idle(now, linger), None, "no record waits");
+                state.hurry_if_idle(now, linger);
+                assert_eq!(state.delayed_until, None, "no record waits");
                 None
             })
         });
@@ -322,7 +323,7 @@ mod tests {
         assert!(state.queues[0].is_ready(now, Duration::ZERO), "linger.ms=0 turns the delay off");
         assert!(!wakes_sender(&mut state, now));
         assert!(wakes_sender(&mut state, until));
-        assert_eq!(state.hurry_if_idle(until, linger), None);
+        state.hurry_if_idle(until, linger);
         assert!(state.queues[0].is_ready(until, linger));
     }
 
