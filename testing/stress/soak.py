@@ -17,7 +17,7 @@ PARTS = {
     "histories": (1_000_000, ["-p", "highwater-log", "--test", "log", "model::no_history", "--", "model::compacted::compaction_histories"]),
     "log": (20_000, ["-p", "highwater-log"]),
     "groups": (500, ["-p", "highwater-coordinator"]),
-    "crash": (500, ["-p", "highwater", "--test", "highwater", "crash::"]),
+    "crash": (500, ["-p", "highwater-interop", "--test", "interop", "crash::"]),
     "disk": (500, ["-p", "highwater", "--test", "highwater", "disk::"]),
     "patterns": (100, "testing/e2e/streams/patterns.py"),
     "replay": (1_000_000, ["-p", "highwater-oracle", "--test", "oracle", "replay::restart_delivers"]),
@@ -42,7 +42,7 @@ def soak(name, seed, share):
     environment = os.environ | {"HW_CASES": str(cases), "HW_SEED": str(seed)}
     print(f"\n== {name}: {cases} cases, seed {seed}", flush=True)
     # Output of tests that pass says how much was done.
-    command = [sys.executable, test] if isinstance(test, str) else ["cargo", "test", "--locked", *test, *["--"] * ("--" not in test), "--nocapture"]
+    command = [sys.executable, test] if isinstance(test, str) else ["cargo", "test", "--locked", *test, *["--"] * ("--" not in test), "--nocapture", "--include-ignored"]
     return timed(command, environment)
 
 

@@ -45,6 +45,9 @@ mod schema;
 mod messages;
 mod reader;
 pub mod records;
+#[cfg(any(test, feature = "fuzz"))]
+#[doc(hidden)]
+pub mod sample;
 pub mod stored;
 #[cfg(test)]
 mod tests;

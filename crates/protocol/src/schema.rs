@@ -34,9 +34,11 @@ macro_rules! schema {
             }
         }
 
-        #[cfg(test)]
-        impl $crate::tests::Sample for $name {
-            fn sample(choices: &mut $crate::tests::Choices<'_>) -> Self {
+        #[cfg(any(test, feature = "fuzz"))]
+        impl $crate::sample::Sample for $name {
+            // No code is generated for an inline function until a test calls it.
+            #[inline]
+            fn sample(choices: &mut $crate::sample::Choices<'_>) -> Self {
                 let mut value = Self::default();
                 $( schema!(@sample value.$field, choices, $versions, [$($null)?]); )*
                 value
@@ -74,7 +76,7 @@ macro_rules! schema {
 
     (@sample $to:expr, $choices:ident, $versions:expr, []) => {
         if ($versions).contains(&$choices.version) {
-            $to = $crate::tests::Sample::sample($choices);
+            $to = $crate::sample::Sample::sample($choices);
         }
     };
     (@sample $to:expr, $choices:ident, $versions:expr, [$null:expr]) => {

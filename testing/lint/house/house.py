@@ -47,7 +47,7 @@ MAY_USE = {
 TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one
 # that answers as it says; a simulated database stands in for Oracle, a simulated instance for ServiceNow.
-TESTS_MAY_USE = {"broker", "conformance", "log", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "test-broker", "testkit"}
+TESTS_MAY_USE = {"broker", "conformance", "log", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "test-broker", "testkit", "workspace-hack"}
 
 LONGEST_FILE = 900
 MEDIAN_FILE = 150

@@ -26,6 +26,7 @@ fn refused(mut command: Command) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn server_runs_over_sasl_ssl_once_its_user_has_acls() {
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let node =
@@ -67,6 +68,7 @@ fn server_runs_over_sasl_ssl_once_its_user_has_acls() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn unreachable_cluster_is_awaited_and_the_reason_is_reported() {
     let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -84,6 +86,7 @@ fn unreachable_cluster_is_awaited_and_the_reason_is_reported() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn embedded_log_settings_are_rejected_with_kafka() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = serve("127.0.0.1:1", None);
@@ -99,6 +102,7 @@ fn is_empty(dir: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn doctor_reports_unsafe_state_topic_settings() {
     let node = KafkaNode::start(&[]);
     let make = |name: &str, more: &[&str]| {

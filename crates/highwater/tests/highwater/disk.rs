@@ -17,9 +17,9 @@ use bytes::Bytes;
 use highwater_kafka::{
     Admin, NewTopic, OutgoingRecord, Reader, Writer, WriterSettings, at_least_once,
 };
+use highwater_testkit::power_loss::Disk;
 use highwater_testkit::{Deadline, HighwaterServer, WAIT_TIMEOUT};
 
-use crate::power_loss::Disk;
 use crate::process::{highwater, text};
 
 const TOPICS: [&str; 3] = ["one", "two", "three"];

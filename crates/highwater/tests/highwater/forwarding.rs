@@ -158,6 +158,7 @@ async fn settled<F: Future<Output = (u16, String)>>(ask: impl Fn() -> F) -> (u16
 }
 
 #[tokio::test]
+#[ignore = "starts Apache Kafka"]
 async fn requests_are_forwarded_over_mutual_tls_as_the_caller() {
     let bench = Bench::start();
     let (one, two) = (bench.server("host", &WHOLE), bench.server("host", &WHOLE));
@@ -212,6 +213,7 @@ async fn requests_are_forwarded_over_mutual_tls_as_the_caller() {
 }
 
 #[tokio::test]
+#[ignore = "starts Apache Kafka"]
 async fn request_that_cannot_be_forwarded_securely_is_rejected() {
     let bench = Bench::start();
     // The first server is the leader.
@@ -256,6 +258,7 @@ async fn request_that_cannot_be_forwarded_securely_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "starts Apache Kafka"]
 async fn nothing_is_forwarded_to_a_leader_with_an_untrusted_certificate() {
     let bench = Bench::start();
     let _leader = bench.server("other-host", &WHOLE);
@@ -267,6 +270,7 @@ async fn nothing_is_forwarded_to_a_leader_with_an_untrusted_certificate() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn forwarding_tls_files_are_checked_before_startup() {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("highwater.toml");

@@ -12,7 +12,6 @@ mod apache;
 mod backup;
 mod bad_rows;
 mod capture;
-mod crash;
 mod debezium;
 mod disk;
 mod files;
@@ -21,8 +20,6 @@ mod forwarding;
 mod guarded;
 mod http_users;
 mod names;
-#[path = "../../../../testing/support/power-loss/power_loss.rs"]
-mod power_loss;
 mod process;
 mod released_paths;
 mod server;

@@ -259,16 +259,19 @@ fn one_is_killed_and_one_stands_still(exactly_once: &'static str) {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn at_least_once_repeats_only_what_no_stored_offset_covers() {
     one_is_killed_and_one_stands_still("disabled");
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn exactly_once_delivers_no_duplicates() {
     one_is_killed_and_one_stands_still("enabled");
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn recreated_connectors_resume_with_one_writer_each() {
     let bench = Bench::start("disabled");
     let (one, two) = (bench.server(), bench.server());
@@ -297,6 +300,7 @@ fn recreated_connectors_resume_with_one_writer_each() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn heartbeat_interval_must_fit_the_session_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("highwater.toml");

@@ -8,8 +8,6 @@ use highwater_kafka::{
     Subscription, TopicPartition, WriterSettings, at_least_once,
 };
 use highwater_testkit::Deadline;
-use rdkafka::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
 
 use crate::contract::record;
 use crate::server::Server;
@@ -282,42 +280,6 @@ async fn a_static_member_finds_its_share_again(server: &mut Server) {
     assert!(error.is(ErrorCode::FENCED_INSTANCE_ID), "{error}");
 }
 
-async fn librdkafka_shares_a_group_with_it(server: &mut Server) {
-    server.create("mixed", 4, &[]).await;
-    let mut one = Member::of(server, "mixing", "mixed");
-    one.holds(4).await;
-    let other: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", server.bootstrap())
-        .set("group.id", "mixing")
-        .set("partition.assignment.strategy", "range")
-        .set("session.timeout.ms", "6000")
-        .set("heartbeat.interval.ms", "200")
-        .create()
-        .unwrap();
-    other.subscribe(&["mixed"]).unwrap();
-    let theirs = |other: &BaseConsumer| -> BTreeSet<i32> {
-        let held = other.assignment().unwrap();
-        held.elements()
-            .iter()
-            .map(rdkafka::topic_partition_list::TopicPartitionListElem::partition)
-            .collect()
-    };
-    let deadline = Deadline::start();
-    while one.held.len() != 2 || theirs(&other).len() != 2 {
-        deadline.check(format_args!("{:?} {:?}", one.held, theirs(&other)));
-        one.poll().await;
-        let _ = tokio::task::block_in_place(|| other.poll(TICK));
-    }
-    let ours: BTreeSet<i32> = one.held.iter().map(|held| held.partition).collect();
-    assert!(ours.is_disjoint(&theirs(&other)));
-    one.consumer.leave().await;
-    let deadline = Deadline::start();
-    while theirs(&other).len() != 4 {
-        deadline.check("the other member holds all partitions");
-        let _ = tokio::task::block_in_place(|| other.poll(TICK));
-    }
-}
-
 async fn seeking_and_pausing_are_obeyed(server: &mut Server) {
     server.create("sought", 1, &[]).await;
     write(server, "sought", 0, 10).await;
@@ -396,6 +358,7 @@ macro_rules! in_groups {
         /// Runs all consumer group checks on one Apache Kafka node, because a node takes seconds to
         /// start.
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "starts Apache Kafka"]
         async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;
             $(
@@ -414,7 +377,6 @@ in_groups! {
     without_an_offset_reading_begins_as_set
     a_pattern_finds_topics_that_are_made_later
     a_static_member_finds_its_share_again
-    librdkafka_shares_a_group_with_it
     seeking_and_pausing_are_obeyed
     an_offset_that_the_log_lacks_is_told
     groups_are_described_moved_and_deleted

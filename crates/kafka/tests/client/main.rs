@@ -1,5 +1,4 @@
-//! Client tests against a scripted broker, librdkafka's three-broker mock, the embedded broker and
-//! Apache Kafka.
+//! Client tests against a scripted broker, the embedded broker and Apache Kafka.
 
 // suite: part=apache only=apache full
 
@@ -16,7 +15,6 @@ mod embedded;
 mod fake;
 mod fetching;
 mod grouping;
-mod mocked;
 mod proxy;
 mod securing;
 mod server;

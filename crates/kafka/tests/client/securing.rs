@@ -49,6 +49,7 @@ async fn refusal(bootstrap: Bootstrap) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts Apache Kafka"]
 async fn apache_kafka_works_over_tls_with_every_sasl_mechanism() {
     let node = apache::start(&["security=sasl_ssl", "connections.max.reauth.ms=2000"]).await;
     let bootstrap = apache::bootstrap(&node);
@@ -86,6 +87,7 @@ async fn apache_kafka_works_over_tls_with_every_sasl_mechanism() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts Apache Kafka"]
 async fn apache_kafka_authenticates_the_client_certificate() {
     let node = apache::start(&["security=ssl", "client.auth=required"]).await;
     let bootstrap = apache::bootstrap(&node);
@@ -106,6 +108,7 @@ async fn apache_kafka_authenticates_the_client_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts Apache Kafka"]
 async fn sasl_on_a_plaintext_apache_kafka_port_is_explained() {
     let node = highwater_testkit::KafkaNode::shared();
     let bootstrap = Bootstrap::new(node.address.to_string());

@@ -228,6 +228,7 @@ async fn each_transaction_has_its_own_epoch(server: &mut Server) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts Apache Kafka"]
 async fn transaction_version_1_keeps_the_epoch_on_apache_kafka() {
     let mut server = Server::apache_with(&["feature=transaction.version=1"]).await;
     assert_eq!(epochs(&server).await, [0, 0, 0]);
@@ -257,6 +258,7 @@ macro_rules! keeps {
         /// Runs all checks of the transactional writer on one Apache Kafka node, because a node
         /// takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "starts Apache Kafka"]
         async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;
             $(

@@ -17,6 +17,7 @@ macro_rules! keeps {
         /// Runs all checks of the at-least-once writer on one Apache Kafka node, because a node
         /// takes seconds to start.
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "starts Apache Kafka"]
         async fn all_checks_pass_on_apache_kafka() {
             let mut server = Server::apache().await;
             $(
@@ -48,6 +49,7 @@ keeps! {
 /// The test needs a fresh node. A node that had hosted the topic before was seen to still recognize
 /// them.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts Apache Kafka"]
 async fn writer_finds_batches_that_apache_kafka_stored_but_forgot() {
     contract::finds_what_a_broker_stored_and_forgot(at_least_once, &mut Server::apache().await)
         .await;

@@ -20,6 +20,7 @@ fn dump(folder: &Path, names: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "runs Apache Kafka's tools"]
 fn kafka_reads_segments_indexes_and_snapshots() {
     let bench = Bench::new();
     let partition = bench.topic(&[("index.interval.bytes", "0")]);

@@ -13,8 +13,6 @@ mod half_copied;
 mod holds;
 mod list_offsets;
 mod model;
-#[path = "../../../../testing/support/power-loss/power_loss.rs"]
-mod power_loss;
 mod real_disk;
 mod recovery;
 mod recovery_point;

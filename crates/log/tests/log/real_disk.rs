@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::power_loss::Disk;
+use highwater_testkit::power_loss::Disk;
+
 use crate::support::{Put, batch, open, settings};
 
 const CHILD: &str = "HW_REAL_DISK";

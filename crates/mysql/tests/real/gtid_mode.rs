@@ -25,6 +25,7 @@ async fn stop_in_new_file(pipeline: &mut Pipeline) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn a_purge_of_transactions_without_gtids_stops_the_task() {
     let server = Server::of(&release(), &["--gtid-mode=OFF_PERMISSIVE"]);
     let mut pipeline = Pipeline::started(&server, TABLE, &[]).await;
@@ -55,6 +56,7 @@ async fn a_purge_of_transactions_without_gtids_stops_the_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn an_imported_offset_does_not_skip_transactions_without_gtids() {
     let server = Server::of(&release(), &[]);
     let mut pipeline = Pipeline::new(&server, TABLE, &[]);

@@ -188,6 +188,7 @@ async fn versioning_by_transaction_is_named_as_the_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "downloads MariaDB's plugins"]
 async fn an_ed25519_account_logs_in() {
     let Some(plugins) = mariadb_plugins() else {
         return highwater_testkit::skip(

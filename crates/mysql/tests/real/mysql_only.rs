@@ -50,6 +50,7 @@ fn document(random: &mut StdRng, depth: u32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn json_and_vectors_have_one_spelling() {
     let (random, count) = (&mut random(), highwater_testkit::cases(300));
     let edges = "1e15, 1e14, 123456789012345678e0, 1234567890123456.5e0, 1e-15, 1.2345678901234567e-15, 1e-16, -0e0, 100e0";
@@ -73,6 +74,7 @@ async fn json_and_vectors_have_one_spelling() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn a_partial_json_update_gives_the_whole_document() {
     let server = Server::of(&release(), &[]);
     let start = r#"JSON_OBJECT('pad', REPEAT('p', 900), 'a', JSON_ARRAY(1, 2, JSON_OBJECT('b "c', 'long enough text')), 'k', 'long enough text')"#;
@@ -97,6 +99,7 @@ async fn a_partial_json_update_gives_the_whole_document() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn a_compressed_transaction_is_resumed_inside() {
     resumes_inside_a_transaction(
         &Server::of(&release(), &[]),
@@ -106,6 +109,7 @@ async fn a_compressed_transaction_is_resumed_inside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn tags_empty_transactions_and_generated_keys_survive_a_purge() {
     let server = Server::of(
         &release(),
@@ -139,6 +143,7 @@ async fn tags_empty_transactions_and_generated_keys_survive_a_purge() {
 /// Checks that a snapshot waits for a commit that is in the log but invisible to queries, as it is
 /// while it waits for a replica.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn a_snapshot_waits_for_a_commit_that_is_logged_and_not_visible() {
     for gtids in ["--gtid-mode=ON", "--gtid-mode=OFF"] {
         let server = Server::of(&release(), &[gtids, "--plugin-load-add=semisync_source.so"]);
@@ -155,6 +160,7 @@ async fn a_snapshot_waits_for_a_commit_that_is_logged_and_not_visible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn a_generated_column_is_part_of_the_key() {
     let server = Server::of(&release(), &[]);
     let setup = "CREATE TABLE t (id INT, twice INT AS (2 * id) STORED, PRIMARY KEY (twice)); \

@@ -223,6 +223,7 @@ fn compare(ours: &Event, judged: &DebeziumRecord, form: usize, differences: &mut
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts Debezium"]
 async fn keys_and_values_match_debezium_under_each_mode() {
     // The test needs many slots at once, so it has its own server.
     let server = PostgresServer::start();

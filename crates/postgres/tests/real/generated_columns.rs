@@ -17,6 +17,7 @@ async fn rig(schema: &str) -> Option<Rig> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
 async fn a_new_publication_includes_the_stored_columns_of_an_identity() {
     let key = "create table t(id int, a int, g int generated always as (a * 2) stored primary key);
                insert into t values (1, 1)";
@@ -34,6 +35,7 @@ async fn a_new_publication_includes_the_stored_columns_of_an_identity() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
 async fn a_virtual_column_in_an_identity_is_rejected() {
     let Some(mut rig) = rig(&STORED.replace("stored", "virtual")).await else { return };
     let refusal = rig.refused().await;
@@ -45,6 +47,7 @@ async fn a_virtual_column_in_an_identity_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
 async fn a_table_is_not_added_to_a_publication_that_would_leave_its_column_out() {
     let Some(mut rig) = rig("").await else { return };
     rig.started().await;
@@ -62,6 +65,7 @@ async fn a_table_is_not_added_to_a_publication_that_would_leave_its_column_out()
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
 async fn the_doctor_reports_an_existing_publication_that_blocks_updates() {
     let schema = format!("{STORED}; create publication dbz_publication for table t, hw_mark");
     let Some(mut rig) = rig(&schema).await else { return };

@@ -103,6 +103,7 @@ async fn a_shutdown_ends_although_nothing_is_polled_or_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL 18"]
 async fn a_standby_is_a_source_also_across_its_promotion() {
     let Some(server) = PostgresServer::of_release(18) else { return };
     let mut rig = Rig::on(&server, TABLE).await;
@@ -134,6 +135,7 @@ async fn a_standby_is_a_source_also_across_its_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL 18"]
 async fn a_failover_slot_survives_a_promotion() {
     let Some(server) = PostgresServer::of_release(18) else { return };
     let mut rig = Rig::on(&server, TABLE).await;
@@ -185,6 +187,7 @@ async fn a_failover_slot_survives_a_promotion() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL 18"]
 async fn an_invalidated_slot_is_reported_with_its_reason() {
     let Some(server) = PostgresServer::of_release(18) else { return };
     let mut rig = Rig::on(&server, TABLE).await;

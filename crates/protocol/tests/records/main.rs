@@ -5,7 +5,6 @@
 mod fixtures;
 mod hostile;
 mod iterate;
-mod oracle;
 mod round_trip;
 mod search;
 mod stamp;

@@ -95,6 +95,7 @@ fn written() -> Vec<SchemaAndValue> {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn avro_output_matches_connect() {
     let mut told = Vec::new();
     for SchemaAndValue { schema, value } in written() {
@@ -137,6 +138,7 @@ fn read(schema: &str, bytes: &[u8]) -> Option<String> {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn foreign_avro_is_decoded_as_in_connect() {
     let mut told = Vec::new();
     for line in include_str!("avro.txt").lines() {
@@ -149,6 +151,7 @@ fn foreign_avro_is_decoded_as_in_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn avro_that_connect_silently_alters_is_rejected() {
     let numbers = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x03];
     for (schema, bytes) in [
@@ -164,6 +167,7 @@ fn avro_that_connect_silently_alters_is_rejected() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn recursive_and_oversized_avro_is_rejected() {
     for schema in [
         r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]}]}"#.to_owned(),

@@ -194,6 +194,7 @@ fn without_schema() -> Vec<SchemaAndValue> {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn serialized_bytes_match_connect() {
     let json: [Options<'_>; 5] = [
         &[],
@@ -220,6 +221,7 @@ fn serialized_bytes_match_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn deserialized_values_match_connect() {
     let mut found = Vec::new();
     for value in with_schema() {
@@ -241,6 +243,7 @@ fn deserialized_values_match_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn handwritten_json_is_read_as_in_connect() {
     let plain: &[&str] = &[
         "null",
@@ -290,6 +293,7 @@ fn handwritten_json_is_read_as_in_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn number_converters_read_as_in_connect() {
     let inputs: [&[u8]; 9] = [
         b"",
@@ -314,6 +318,7 @@ fn number_converters_read_as_in_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn headers_are_inferred_as_connect_infers_them() {
     let texts = include_str!("headers.txt");
     let mut found: Vec<_> =
@@ -325,6 +330,7 @@ fn headers_are_inferred_as_connect_infers_them() {
 /// Generates header values from tokens that affect type inference, such as brackets, and compares
 /// the inferred types with Kafka Connect's. The seed is fixed.
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn random_headers_are_inferred_as_in_connect() {
     let words = [
         "[",
@@ -364,6 +370,7 @@ fn random_headers_are_inferred_as_in_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn input_that_connect_silently_alters_is_rejected() {
     let enveloped = |schema: &str, payload: &str| {
         format!(r#"{{"schema":{{"type":"{schema}"}},"payload":{payload}}}"#)
@@ -395,6 +402,7 @@ fn input_that_connect_silently_alters_is_rejected() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn unknown_class_or_invalid_option_is_rejected() {
     for (class, key, value) in [
         (JSON, "schemas.enable", "perhaps"),

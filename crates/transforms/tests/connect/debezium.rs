@@ -41,6 +41,7 @@ fn transform(line: &'static str) -> Result<Box<dyn Transform>, String> {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn records_equal_those_of_debezium() {
     let mut differences = Vec::new();
     let (mut compared, mut failed) = (0, 0);
@@ -82,6 +83,7 @@ fn records_equal_those_of_debezium() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn configurations_that_debezium_rejects_are_rejected() {
     for (class, config) in cases(PACKAGE, include_str!("debezium_rejected.txt")) {
         assert!(debezium(&class, &config, &side_records()[1]).is_err(), "{class} {config:?}");
@@ -90,6 +92,7 @@ fn configurations_that_debezium_rejects_are_rejected() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn ignored_options_that_ask_for_other_output_name_their_replacement() {
     for (line, replacement) in [
         ("ExtractNewRecordState delete.handling.mode=rewrite", "mode=rewrite instead"),
@@ -114,6 +117,7 @@ fn ignored_options_that_ask_for_other_output_name_their_replacement() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn json_expansion_loses_no_values() {
     let router = transform(
         "outbox.EventRouter table.expand.json.payload=true field.name.adjustment.mode=avro",
@@ -131,6 +135,7 @@ fn json_expansion_loses_no_values() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn infinite_timestamps_stay_infinite() {
     let (name, schema, _) = temporal("MicroTimestamp", ("at", Type::Int64.into(), Value::Null));
     let columns = vec![
@@ -145,6 +150,7 @@ fn infinite_timestamps_stay_infinite() {
 /// This test is not compared with Debezium. Debezium implements the upper-case defaults in its
 /// Oracle connector, which the reference JVM does not load.
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn default_outbox_columns_are_upper_case_for_oracle() {
     let columns = ["ID", "AGGREGATETYPE", "AGGREGATEID", "PAYLOAD"].map(|name| text(name, "x"));
     let source = row("", vec![text("connector", "oracle")]);

@@ -80,6 +80,7 @@ fn none(told: Vec<String>) {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn transformed_records_match_connect() {
     let records = all();
     let mut told = Vec::new();
@@ -95,6 +96,7 @@ fn transformed_records_match_connect() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn configurations_that_connect_rejects_are_rejected() {
     for (class, config) in cases(PACKAGE, include_str!("refused.txt")) {
         // Connect reports some of these only as an illegal argument, so any error counts.
@@ -108,6 +110,7 @@ fn configurations_that_connect_rejects_are_rejected() {
 /// Covers numbers outside the range of the target type, and dates that do not strictly match their
 /// format.
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn values_that_connect_silently_alters_are_rejected() {
     let record = |value: Value| Record {
         value: SchemaAndValue::schemaless(value),
@@ -138,6 +141,7 @@ fn values_that_connect_silently_alters_are_rejected() {
 }
 
 #[test]
+#[ignore = "runs Kafka Connect's classes in a JVM"]
 fn predicates_match_connect() {
     let mut records = all();
     records.push(Record::new("shop.orders2"));

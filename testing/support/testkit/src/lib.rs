@@ -16,6 +16,7 @@ mod isolation;
 mod kafka;
 pub mod mysql;
 mod postgres;
+pub mod power_loss;
 mod random;
 mod skip;
 mod sqlserver;

@@ -42,7 +42,7 @@ impl PostgresServer {
             script().args(["find", &release.to_string()]).output().expect("postgres.sh runs");
         let programs = String::from_utf8_lossy(&found.stdout);
         if !found.status.success() {
-            skip(&format!("PostgreSQL {release} is not installed; it needs micromamba"));
+            skip(&not_installed(release));
             return None;
         }
         Some(Self::hold(script().env("PG_BIN", programs.trim())))
@@ -53,7 +53,7 @@ impl PostgresServer {
         static SERVER: OnceLock<Option<PostgresServer>> = OnceLock::new();
         let server = SERVER.get_or_init(|| Self::of_release(18)).as_ref();
         if server.is_none() {
-            skip("PostgreSQL 18 is not installed; it needs micromamba");
+            skip(&not_installed(18));
         }
         server
     }
@@ -156,4 +156,9 @@ fn run(programs: &str, arguments: [&str; 3]) {
     let status =
         script().env("PG_BIN", programs).args(arguments).status().expect("postgres.sh runs");
     assert!(status.success(), "postgres.sh {arguments:?} failed");
+}
+
+fn not_installed(release: u32) -> String {
+    let command = format!("testing/support/servers/postgres.sh fetch {release}");
+    format!("PostgreSQL {release} is not installed; `{command}` installs it with micromamba")
 }

@@ -84,6 +84,7 @@ fn compacted(
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_23_compaction_recomputes_a_batch_max_timestamp() {
     let sent = [nobodys(&[("a", 100), ("b", 999)]), nobodys(&[("b", 200)])];
     let (left, found) = compacted(&sent, 1);
@@ -92,6 +93,7 @@ fn row_23_compaction_recomputes_a_batch_max_timestamp() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_24_empty_batch_kept_for_its_producer_yields_no_offset() {
     let numbered = BatchBuilder::new(Compression::None).producer(70_007, 0, 0);
     let sent = [keyed(numbered, &[("b", 999)]), nobodys(&[("b", 200)])];

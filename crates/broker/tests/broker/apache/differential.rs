@@ -96,16 +96,19 @@ const GROUPS: &Menu = &[
 ];
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn topic_and_record_responses_match_apache_kafka() {
     run(TOPICS_AND_RECORDS, 50);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn transaction_responses_match_apache_kafka() {
     run(TRANSACTIONS, 30);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn group_responses_match_apache_kafka() {
     run(GROUPS, 20);
 }

@@ -107,6 +107,7 @@ impl Open {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn rows_15_to_17_a_transaction_is_open() {
     let found = both(|side| {
         let transaction = open(side, 900);
@@ -118,6 +119,7 @@ fn rows_15_to_17_a_transaction_is_open() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_18_commit_marker_has_the_coordinator_timestamp() {
     let before = now_ms();
     let found = both(|side| {
@@ -132,6 +134,7 @@ fn row_18_commit_marker_has_the_coordinator_timestamp() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_19_aborted_records_count_for_max_timestamp() {
     let ahead = now_ms() + 1_800_000;
     let found = both(|side| {

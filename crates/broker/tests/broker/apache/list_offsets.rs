@@ -100,18 +100,21 @@ fn singles(timestamps: &[i64]) -> Vec<Bytes> {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_1_empty_partition_has_no_max_timestamp() {
     let found = found_in(&[], [MAX_TIMESTAMP, LATEST, EARLIEST]);
     assert_eq!(found, [NOTHING, Ok((0, -1, 0)), Ok((0, -1, 0))]);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_2_one_batch() {
     let found = found_in(&[plain(&[100, 999, 200])], [MAX_TIMESTAMP, LATEST, EARLIEST]);
     assert_eq!(found, [Ok((1, 999, 0)), Ok((3, -1, 0)), Ok((0, -1, 0))]);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_3_the_four_codecs() {
     let codecs = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
     for codec in codecs {
@@ -121,6 +124,7 @@ fn row_3_the_four_codecs() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_3_recompressed_by_the_topic() {
     let sent = [plain(&[100, 999, 200]), batch(Compression::Gzip, &[1, 2])];
     let found = found_with(&[("compression.type", "lz4")], &sent, [MAX_TIMESTAMP, LATEST]);
@@ -128,22 +132,26 @@ fn row_3_recompressed_by_the_topic() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_4_three_batches() {
     assert_eq!(found_in(&singles(&[100, 999, 200]), [MAX_TIMESTAMP]), [Ok((1, 999, 0))]);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_6_last_record_does_not_have_the_max_timestamp() {
     let found = found_in(&singles(&[0, 1, 2, 3, 4, 6, 5]), [MAX_TIMESTAMP, LATEST]);
     assert_eq!(found, [Ok((5, 6, 0)), Ok((7, -1, 0))]);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_7_the_first_in_a_batch_wins_a_tie() {
     assert_eq!(found_in(&[plain(&[5, 9, 9, 3])], [MAX_TIMESTAMP]), [Ok((1, 9, 0))]);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_8_the_first_batch_wins_a_tie() {
     assert_eq!(found_in(&singles(&[9, 9]), [MAX_TIMESTAMP]), [Ok((0, 9, 0))]);
 }
@@ -153,6 +161,7 @@ const FILLER: usize = 700_000;
 const SMALL_SEGMENTS: (&str, &str) = ("segment.bytes", "1048576");
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_9_the_first_segment_wins_a_tie() {
     let batches =
         [plain(&[1, 2, 3]), large(4, FILLER), plain(&[9]), large(5, FILLER), plain(&[9, 5])];
@@ -187,16 +196,19 @@ fn stamped(batches: &[Bytes], among: &[usize]) -> (OffsetResult, bool) {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_10_log_append_time_of_one_batch() {
     assert_eq!(stamped(&[plain(&[5, 6, 7])], &[0]), (Ok((0, 0, 0)), true));
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_11_log_append_time_of_three_batches() {
     assert_eq!(stamped(&singles(&[5, 6, 7]), &[2]), (Ok((2, 0, 0)), true));
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_12_log_append_time_within_a_millisecond() {
     both(|side| {
         let topic = fresh("row");
@@ -217,6 +229,7 @@ fn row_12_log_append_time_within_a_millisecond() {
 /// Checks ListOffsets when the log start offset is in the middle of a segment (rows 20 and 21 in
 /// `docs/reference/kafka-compatibility.md`).
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_20_and_21_below_the_log_start() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &singles(&[999, 5, 7]));
@@ -237,6 +250,7 @@ fn delete_records(side: &mut Side, topic: &str, offset: i64) -> Result<i64, Erro
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_22_retention_deletes_the_segment_with_the_max_timestamp() {
     let found = both(|side| {
         let settings = [SMALL_SEGMENTS, ("retention.bytes", "1000000")];
@@ -255,6 +269,7 @@ fn row_22_retention_deletes_the_segment_with_the_max_timestamp() {
 
 /// If all segments have expired, the active segment is rolled and deleted too.
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn retention_deletes_the_active_segment_when_all_have_expired() {
     let found = both(|side| {
         let batches = [plain(&[100, 999]), plain(&[5])];
@@ -268,12 +283,14 @@ fn retention_deletes_the_active_segment_when_all_have_expired() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_25_records_without_a_timestamp() {
     let found = found_in(&singles(&[-1, -1]), [MAX_TIMESTAMP, 0, LATEST]);
     assert_eq!(found, [Ok((0, -1, 0)), NOTHING, Ok((2, -1, 0))]);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_26_by_time() {
     let found = found_in(&[plain(&[100, 999, 200])], [150, 200, 999, 1000, 0]);
     let second = Ok((1, 999, 0));
@@ -281,6 +298,7 @@ fn row_26_by_time() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_27_special_timestamps_require_a_minimum_version() {
     let refused = Err(ErrorCode::UNSUPPORTED_VERSION);
     let found = both(|side| {
@@ -297,6 +315,7 @@ fn row_27_special_timestamps_require_a_minimum_version() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn the_special_timestamps_of_tiered_storage() {
     let found = found_in(&[plain(&[100, 999])], [-4, -5, -6]);
     assert_eq!(found, [Ok((0, -1, 0)), NOTHING, NOTHING]);
@@ -307,6 +326,7 @@ fn the_special_timestamps_of_tiered_storage() {
 /// Every test that calls [`ask_as`] also checks this, because an extra epoch would appear as
 /// trailing bytes.
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_29_old_answers_have_no_leader_epoch() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[plain(&[100, 999, 200])]);
@@ -316,6 +336,7 @@ fn row_29_old_answers_have_no_leader_epoch() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_30_thirty_records_in_order() {
     let timestamps: Vec<i64> = (0..=30).collect();
     let found = found_in(&singles(&timestamps), [MAX_TIMESTAMP, LATEST]);
@@ -323,6 +344,7 @@ fn row_30_thirty_records_in_order() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_31_leader_epoch_is_checked_against_epoch_0() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[plain(&[100])]);
@@ -343,6 +365,7 @@ fn row_31_leader_epoch_is_checked_against_epoch_0() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_32_duplicate_partition_is_rejected() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[plain(&[100])]);
@@ -366,6 +389,7 @@ fn row_32_duplicate_partition_is_rejected() {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn unknown_topic_or_partition_is_an_error() {
     let found = both(|side| {
         let topic = holding(side, "row", &[], &[]);
@@ -381,6 +405,7 @@ fn unknown_topic_or_partition_is_an_error() {
 
 /// The leader recomputes the maximum timestamp instead of trusting the batch header.
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn wrong_max_timestamp_in_a_batch_header_is_corrected() {
     for codec in [Compression::None, Compression::Lz4] {
         let honest = batch(codec, &[100, 999, 200]);
@@ -393,6 +418,7 @@ fn wrong_max_timestamp_in_a_batch_header_is_corrected() {
 
 /// Batches with a producer id are treated like any others.
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn idempotent_batches_count_for_max_timestamp() {
     let mut builder = BatchBuilder::new(Compression::None).producer(7, 0, 0);
     [3, 8, 5].iter().for_each(|timestamp| builder.push(*timestamp, None, Some(b"v"), &[]));

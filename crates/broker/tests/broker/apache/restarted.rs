@@ -165,30 +165,35 @@ fn greatest(topic: &str) -> OffsetResult {
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_5_truncation_removes_the_max_timestamp() {
     assert_eq!(ANSWERS.before["restarted-5"][0], Ok((19, 19, 0)));
     assert_eq!(greatest("restarted-5"), NOTHING);
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_13_indexes_are_rebuilt_on_restart() {
     assert_eq!(ANSWERS.before["restarted-13"][0], Ok((1, 999, 0)));
     assert_eq!(greatest("restarted-13"), Ok((1, 999, 0)));
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_14_truncation_keeps_the_max_of_the_remaining_records() {
     assert_eq!(greatest("restarted-14-at-2"), Ok((1, 50, 0)));
     assert_eq!(greatest("restarted-14-at-1"), Ok((0, 10, 0)));
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_28_new_leader_epoch_changes_only_latest() {
     assert_eq!(ANSWERS.after["restarted-28"], [Ok((1, 999, 0)), Ok((3, -1, 100))]);
     assert_eq!(ANSWERS.first_epoch, (0, 3));
 }
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn row_31_older_and_newer_leader_epochs() {
     let expected = vec![
         (-1, Err(ErrorCode::FENCED_LEADER_EPOCH)),

@@ -181,6 +181,7 @@ const CHECKS: &[Check] = &[
 const TOPIC: &str = "tools";
 
 #[test]
+#[ignore = "starts Apache Kafka"]
 fn kafka_tools_give_the_same_results() {
     let clusters = clusters();
     let mut tools = Tools::start();

@@ -11,6 +11,7 @@ use crate::support::certificates::Folder;
 use crate::support::users::TestUsers;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "installs a Python client with librdkafka"]
 async fn confluent_kafka_python_over_tls() {
     let (authority, other) = (Authority::new("ca"), Authority::new("other"));
     let folder = Folder::new(&authority);

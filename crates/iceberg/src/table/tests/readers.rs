@@ -52,6 +52,7 @@ fn typed_row(id: i64) -> Row {
 }
 
 #[test]
+#[ignore = "installs PyIceberg"]
 fn pyiceberg_finds_the_extremes_of_every_type_also_after_widening() {
     let decimal = |precision| Type::Decimal { precision, scale: 2 };
     let kinds = [

@@ -89,6 +89,7 @@ async fn random_kills_cause_no_loss_and_no_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "starts Apache Kafka"]
 async fn on_apache_kafka_random_kills_cause_no_loss_and_no_duplicates() {
     let bootstrap = highwater_testkit::KafkaNode::shared().address.to_string();
     let server = Server::new(0, 7);

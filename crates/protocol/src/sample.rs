@@ -1,12 +1,20 @@
 //! Test messages generated from a byte string of choices, so that failures shrink well.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
 
-use crate::{ErrorCode, Records, Secret};
+use crate::{ErrorCode, Message, Records, Secret};
+
+/// Generates a message of one version from `choices`, and returns it with its encoding.
+pub fn sampled<M: Message + Sample>(choices: &[u8], version: i16) -> (M, Bytes) {
+    let message = M::sample(&mut Choices::new(choices, version));
+    let mut out = BytesMut::new();
+    message.encode(&mut out, version);
+    (message, out.freeze())
+}
 
 /// The bytes that determine a generated message. Once they run out, all choices are zero.
-pub(crate) struct Choices<'a> {
+pub struct Choices<'a> {
     bytes: &'a [u8],
     pub(crate) version: i16,
 }
@@ -37,7 +45,8 @@ impl<'a> Choices<'a> {
 }
 
 /// A type that can be generated from choices.
-pub(crate) trait Sample: Sized {
+pub trait Sample: Sized {
+    /// Generates a value.
     fn sample(choices: &mut Choices<'_>) -> Self;
 }
 

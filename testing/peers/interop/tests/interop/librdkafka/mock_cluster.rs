@@ -9,8 +9,6 @@ use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tokio::time::timeout;
 
-use crate::contract::record;
-
 const PARTITIONS: i32 = 3;
 const SOON: Duration = Duration::from_secs(20);
 
@@ -22,6 +20,12 @@ fn cluster() -> MockCluster<'static, DefaultProducerContext> {
         cluster.partition_leader("trail", partition, Some(partition + 1)).unwrap();
     }
     cluster
+}
+
+fn record(topic: &str, value: u64) -> OutgoingRecord {
+    let value = Some(value.to_string().into());
+    let headers = vec![("hw".into(), "{}".into())];
+    OutgoingRecord { topic: topic.into(), partition: Some(0), key: None, value, headers }
 }
 
 async fn write(bootstrap: &str, partition: i32, values: std::ops::Range<u64>) {

@@ -1,5 +1,7 @@
 //! Simulates power loss. A library preloaded into the program under test keeps an image of the data
-//! that has been fsynced. See `power_loss.c` for details.
+//! that has been fsynced. See `testing/support/power-loss/power_loss.c` for details.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot be set up must fail")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,11 +17,12 @@ pub struct Disk {
 }
 
 impl Disk {
+    /// Compiles the library, and creates an empty disk.
+    #[expect(clippy::new_without_default, reason = "it runs a compiler")]
     pub fn new() -> Self {
         let place = tempfile::tempdir().unwrap();
         let library = place.path().join("power_loss.so");
-        let source =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/support/power-loss/power_loss.c");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../power-loss/power_loss.c");
         let built = Command::new("cc")
             .args(["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
             .arg(&library)
@@ -33,6 +36,7 @@ impl Disk {
         disk
     }
 
+    /// Returns the disk's top folder.
     pub fn root(&self) -> PathBuf {
         self.place.path().join("disk")
     }

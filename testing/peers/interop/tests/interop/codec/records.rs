@@ -1,14 +1,12 @@
-//! Comparison with the record codec of the `kafka-protocol` crate, without compression. `fixtures`
-//! checks the compression codecs against bytes from Apache Kafka and librdkafka.
+//! Comparison with the record codec of the `kafka-protocol` crate, without compression.
+//! `crates/protocol/tests/records/fixtures.rs` checks the compression codecs.
 
 use bytes::{Bytes, BytesMut};
-use highwater_protocol::records::{BatchBuilder, Compression, Record};
+use highwater_protocol::records::{Batch, BatchBuilder, Compression, DECOMPRESSED_MAX, Record};
 use kafka_protocol::records as theirs;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-
-use crate::{LIMIT, batch, records};
 
 fn bytes() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..50).prop_map(Bytes::from)
@@ -79,10 +77,13 @@ proptest! {
             theirs::RecordEncodeOptions { version: 2, compression: theirs::Compression::None };
         let mut out = BytesMut::new();
         theirs::RecordBatchEncoder::encode(&mut out, &encoded, &options).unwrap();
-        let batch = batch(&out.freeze());
-        batch.validate(LIMIT).unwrap();
+        let out = out.freeze();
+        let batch = Batch::parse(&out).unwrap();
+        prop_assert_eq!(&batch.bytes, &out);
+        batch.validate(DECOMPRESSED_MAX).unwrap();
         prop_assert!(batch.header.is_transactional());
         prop_assert_eq!(batch.header.base_sequence, 30);
-        prop_assert_eq!(records(&batch), expected);
+        let decoded: Vec<_> = batch.records(DECOMPRESSED_MAX).unwrap().map(Result::unwrap).collect();
+        prop_assert_eq!(decoded, expected);
     }
 }

@@ -1,24 +1,23 @@
 //! Comparison with the codec of the `kafka-protocol` crate, in every version that both support.
 //!
-//! That crate lacks ListOffsets 11. [`known`](super::known) compares it with version 10, which has
-//! the same fields.
+//! That crate lacks ListOffsets 11. `crates/protocol/src/tests/known.rs` compares it with version 10,
+//! which has the same fields.
 
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
+use highwater_protocol::sample::{Sample, sampled};
+use highwater_protocol::*;
 use kafka_protocol::messages as theirs;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use proptest::prelude::*;
-
-use super::{Sample, sampled};
-use crate::*;
 
 /// Returns the versions that both codecs support.
 fn shared<M: Message, T: kafka_protocol::protocol::Message>() -> impl Iterator<Item = i16> {
     M::VERSIONS.filter(|version| (T::VERSIONS.min..=T::VERSIONS.max).contains(version))
 }
 
-/// Asserts that the reference codec decodes this crate's bytes to the same fields, and re-encodes
+/// Asserts that the reference codec decodes Highwater's bytes to the same fields, and re-encodes
 /// them identically.
 fn agree<M, T>(choices: &[u8])
 where
@@ -39,7 +38,7 @@ where
     }
 }
 
-/// Asserts that this crate's field names and values appear in order in the reference's. The
+/// Asserts that Highwater's field names and values appear in order in the reference's. The
 /// reference has additional fields for unsupported versions.
 fn assert_same_fields(ours: &impl Debug, theirs: &impl Debug) {
     let (ours, theirs) = (format!("{ours:?}"), format!("{theirs:?}"));

@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
+use highwater_testkit::power_loss::Disk;
 use highwater_testkit::{HighwaterServer, free_port};
-
-use crate::power_loss::Disk;
-use crate::process::highwater;
 
 /// The kind of crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +50,8 @@ impl Home {
     }
 
     fn command(&self) -> Command {
-        let mut command = highwater(&["server"]);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_highwater-under-test"));
+        command.arg("server").env("HIGHWATER_LOG", "warn").stdin(Stdio::null());
         let errors = fs::File::options().create(true).append(true).open(self.beside("errors"));
         command
             .args(["--http-listen", "127.0.0.1:0", "--kafka-listen", &self.kafka()])
