@@ -1,5 +1,6 @@
 .PHONY: help demo demo-mysql demo-oracle demo-servicenow demo-replicate test test-full release-build test-oracle-server soak bench-postgres bench-mysql bench-log bench-worker bench-oracle bench-servicenow bench-streams bench-console bench-sink compat compat-connect compat-debezium compat-debezium-mysql compat-apicurio compat-debezium-jdbc compat-pipelines compat-streams mutants-log mutants-oracle fuzz docs dist
 .PHONY: demo-sqlserver test-sqlserver-server bench-sqlserver compat-debezium-sqlserver demo-iceberg bench-iceberg bench-replicate
+.PHONY: check check-api lint test-system
 
 # Where rustup puts cargo, also in a shell that was open before.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -7,52 +8,25 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 export PYTHONDONTWRITEBYTECODE := 1
 
 help:
-	@echo "make demo          capture a database, kill -9 Highwater, and compare the result with the"
-	@echo "                   source; keeps running so that you can experiment"
-	@echo "ONCE=1 make demo   the same, but exit after the comparison"
-	@echo "KAFKA=apache make demo  the same on Apache Kafka; KAFKA=apache-sasl: over TLS and with a SCRAM login"
-	@echo "make demo-mysql    the same for MariaDB; MYSQL_RELEASE=8.4 make demo-mysql: for that MySQL, which needs micromamba"
-	@echo "make demo-oracle   the same for the Oracle source, on a SIMULATED Oracle with two redo threads"
-	@echo "make demo-sqlserver  the same for the SQL Server source, on a SIMULATED server"
-	@echo "make demo-servicenow  capture a SIMULATED ServiceNow into the log and a stream, and write back through the sink"
-	@echo "make demo-replicate  replicate one database into another, kill -9 all three, and compare the tables and"
-	@echo "                   every applied change; FROM=postgres, mysql or oracle (SIMULATED), TO=postgres or mysql"
-	@echo "make demo-iceberg  replicate a database into Iceberg tables under kill -9, and compare them with PyIceberg"
-	@echo "make test          what CI runs: lints, tests with fixed seeds, the demos, the tutorials, the release checks"
-	@echo "make test T=name   only the Rust and Python tests whose names contain this text"
-	@echo "make test-full     the same with new seeds and more cases, plus comparisons with peers, mutation tests and overload tests"
-	@echo "make test-oracle-server URL=host:port/service ORACLE_USER=name  test the Oracle source against your own Oracle server"
-	@echo "make test-sqlserver-server URL=sqlserver://user@host  test the SQL Server source against your own server"
-	@echo "make soak          full-length tests of the log, sources and streams (two or three days); SHARE=100 make soak runs 1/100"
-	@echo "make mutants-log   remove each sync and truncation from the log in turn; a test must detect each removal"
-	@echo "make mutants-oracle  break each rule of the Oracle source in turn; a test must detect each one"
-	@echo "make fuzz          fuzz every parser with cargo-fuzz, MINUTES=10 in total; needs a nightly toolchain"
-	@echo "make docs          build the documentation as a book in target/book"
-	@echo "make dist          build the release archive in target/dist, then unpack and test it"
-	@echo "make compat        run the compatibility matrix of third-party Kafka clients against the log"
-	@echo "make compat-connect  compare Kafka Connect's and Highwater's responses; ON=apache runs each on Apache Kafka"
-	@echo "make compat-debezium  compare Debezium's records with Highwater's for the same configurations; CASES=a,b selects cases"
-	@echo "make compat-debezium-mysql  the same for MySQL 9.6, or the release in MYSQL_RELEASE"
-	@echo "make compat-apicurio  read Highwater's records with Apicurio's own converters; CASES=a,b selects cases"
-	@echo "make compat-debezium-sqlserver  the same for a SIMULATED SQL Server"
-	@echo "make compat-debezium-jdbc  compare the tables that Debezium's JDBC sink and the SQL sink write; CASES=a,b selects cases"
-	@echo "make compat-pipelines  compare file pipelines in Kafka Connect and Highwater, byte for byte"
-	@echo "make compat-streams TEMPLATE=DIR  test clients generated from a checkout of oracle-samples/websocket-client-template"
-	@echo "make bench-log     benchmark the embedded log against Apache Kafka, in the same run"
-	@echo "make bench-worker  benchmark file-to-topic and topic-to-file against Kafka Connect's worker"
-	@echo "make bench-oracle  measure the Oracle source's cost per change, and its decoder against Debezium's, in the same run"
-	@echo "make bench-sqlserver  measure the cost per change against Debezium Engine, on a SIMULATED SQL Server"
-	@echo "make bench-servicenow  measure requests, bytes, memory and speed of the source and sink, on a SIMULATED instance"
-	@echo "make bench-streams  benchmark 1 to 5,000 clients of one stream against a minimal loop that sends frames"
-	@echo "make bench-console  measure the console's overview with 200 connectors, and what 20 open consoles cost capture"
-	@echo "make bench-sink    benchmark the SQL sink against Debezium's JDBC sink and psql, in the same run"
-	@echo "make bench-replicate  benchmark highwater replicate against a PostgreSQL subscription, in the same run"
-	@echo "make bench-iceberg  benchmark the Iceberg sink against Apache's, and measure its updates, scans and memory"
-	@echo "make bench-postgres  measure the cost per change against pg_recvlogical and Debezium Engine, in the same run"
-	@echo "make bench-mysql   measure the cost per change against mysqlbinlog and Debezium Engine, in the same run"
+	@echo "make demo            capture a database, kill -9 Highwater, and compare the result"
+	@echo "ONCE=1 make demo     the same, but exit after the comparison"
+	@echo "make demo-NAME       mysql, replicate, iceberg; simulated: oracle, sqlserver, servicenow"
 	@echo
-	@echo "Targets install missing dependencies if apt-get can be used, and otherwise list what to install."
-	@echo "The demo's variables (SEED, DEMO_EXACTLY_ONCE, DEMO_BREAK, DEMO_KEEP) are explained in testing/demos/demo.py."
+	@echo "make check P=crate   one crate's tests that need no server"
+	@echo "make test            unit, property, conformance and kill tests on PostgreSQL and MariaDB"
+	@echo "make test T=text     only the tests whose names contain the text, of any tier"
+	@echo "make lint            formatters, clippy, type checkers and the manual's checks"
+	@echo "make test-system     browser, JVM peers, client libraries, demos, tutorials and packaging"
+	@echo "make test-full       all three with new seeds, more cases, more peers and mutants"
+	@echo "make check-api       compare the crates' public items with the last release"
+	@echo
+	@echo "make docs            build the manual in target/book"
+	@echo "make dist            build and test the release archive in target/dist"
+	@echo "make bench-NAME      postgres, mysql, sqlserver, oracle, servicenow, log, worker, streams,"
+	@echo "                     sink, replicate, iceberg, console"
+	@echo
+	@echo "Targets install missing packages with apt-get, or list them. CONTRIBUTING.md has the"
+	@echo "other targets and all variables."
 
 demo:
 	@testing/support/install.sh $(if $(KAFKA),test)
@@ -82,13 +56,14 @@ demo-iceberg:
 	@testing/support/install.sh test
 	@python3 -m testing.demos.replicate.iceberg_demo
 
-test:
-	@testing/support/install.sh test compat
-	@python3 -m testing.suite.run
+# The runner installs what the selected tests need.
+check test lint test-system test-full:
+	@testing/support/install.sh rust
+	@python3 -m testing.suite.run $(patsubst test-%,%,$@)
 
-test-full:
-	@testing/support/install.sh test compat
-	@python3 -m testing.suite.run --full
+check-api:
+	@testing/support/install.sh rust
+	@python3 -m testing.released.rust_api
 
 test-oracle-server:
 	@testing/support/install.sh test

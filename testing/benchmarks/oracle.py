@@ -24,7 +24,7 @@ from testing.benchmarks import decoders
 from testing.benchmarks import measure
 from testing.benchmarks import mined
 from testing.benchmarks.verdict import main, report, say
-from testing.support.server import built
+from testing.support.cargo import built
 
 TARGETS = {
     "decoding_of_debezium": ("at least", 5.0),
@@ -46,7 +46,7 @@ SMALL = {
 
 def build():
     """Highwater with a connector that reads redo out of a file."""
-    return os.path.join(built("--bins"), "bench_oracle")
+    return os.path.join(built("bench_oracle"), "bench_oracle")
 
 
 class Bench:

@@ -24,7 +24,8 @@ import time
 
 from testing.benchmarks import measure
 from testing.benchmarks import verdict
-from testing.support.server import Server, built
+from testing.support.cargo import built
+from testing.support.server import Server
 
 RATE, SECONDS = 1000, 5
 STREAM = "/services/v2/stream/bench"
@@ -38,7 +39,7 @@ COLUMNS = ["records/s", "messages/s", "us/record", "us/message", "bare us/msg", 
 
 def build():
     """The folder of the server and of the bench's own program."""
-    return built("--bins")
+    return built("highwater", "bench_streams")
 
 
 def said(child):

@@ -1,6 +1,6 @@
 """The demo's client: what it writes, where it resumes, what it takes for a refusal."""
 
-# suite: part=comparator static
+# suite: part=comparator static test
 
 import base64
 import contextlib

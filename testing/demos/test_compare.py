@@ -1,6 +1,6 @@
 """The comparator's own tests: small hand-made runs in which each counter moves, and only that one."""
 
-# suite: part=comparator static
+# suite: part=comparator static test
 
 import json
 import os

@@ -9,7 +9,7 @@
 # suite: part=demo-mysql-8.4 only=.Mysql.test_passes mysql=8.4 full
 # suite: part=demo-mysql-exactly-once only=.Mysql.test_exactly_once full
 # suite: part=demo-oracle only=.Oracle.
-# suite: part=demo-servicenow only=.ServiceNow.
+# suite: part=demo-servicenow only=.ServiceNow. test
 # suite: part=demo-sqlserver only=.SqlServer.test_passes full
 # suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full
 # suite: part=demo-sqlserver-exactly-once only=.SqlServer.test_exactly_once full

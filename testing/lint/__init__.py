@@ -1,3 +1,3 @@
 """Static checks of the code and the documentation."""
 
-# suite: part=lint static
+# suite: part=lint static lint

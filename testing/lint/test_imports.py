@@ -9,6 +9,7 @@ from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from unittest.mock import MagicMock
 
+from testing.suite import loader, python
 from testing.support.paths import REPOSITORY, TESTING
 
 SOURCES = {
@@ -47,9 +48,17 @@ class Placeholders(MetaPathFinder, Loader):
 
 
 class Imports(unittest.TestCase):
-    def test_every_script_can_be_imported(self):
+    def setUp(self):
         sys.meta_path.append(Placeholders())
         self.addCleanup(sys.meta_path.pop)
+
+    def test_every_test_is_found_by_its_name_without_an_import(self):
+        for entry in (entry for entry in python.entries() if not entry.is_script):
+            suite = unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(entry.module))
+            with self.subTest(entry.module):
+                self.assertEqual([test.id() for test in loader.flatten(suite) if not entry.may_have(test.id())], [])
+
+    def test_every_script_can_be_imported(self):
         for path in SCRIPTS:
             with self.subTest(path.name):
                 importlib.import_module(".".join(path.relative_to(REPOSITORY).with_suffix("").parts))

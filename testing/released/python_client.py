@@ -4,7 +4,7 @@ Additions are allowed, including new parameters that have a default and do not m
 The Rust client is checked by crates/client/tests/client/released.rs.
 """
 
-# suite: part=released/interfaces
+# suite: part=released/clients system
 
 import dis
 import importlib

@@ -3,7 +3,7 @@
 The fixture has the release's public declarations. The compiler checks that the current ones can replace them.
 """
 
-# suite: part=released/interfaces
+# suite: part=released/clients system
 
 import re
 import subprocess

@@ -1,3 +1,3 @@
-"""Finds and runs the tests of `make test` and `make test-full`."""
+"""Finds and runs the tests of each tier."""
 
 # suite: part=suite static

@@ -10,6 +10,8 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any
 
+from testing.suite.tiers import BY_WORD, Tier
+
 LINE = re.compile(r"^(?:#|//) suite:(.*)$", re.M)
 
 
@@ -33,7 +35,8 @@ class Declaration:
     part: str = ""
     only: tuple[str, ...] = ()
     skip: tuple[str, ...] = ()
-    full: bool = False
+    tier: Tier = Tier.TEST
+    server: bool = False
     repeat: bool = False
     static: bool = False
     alone: bool = False
@@ -55,12 +58,15 @@ class Declaration:
 
 def parse(line: str, defaults: Declaration) -> Declaration:
     """Reads words such as `full`, `part=verify` and `only=a,b`."""
-    empty = {field.name: field.default for field in fields(Declaration)}
+    empty = {field.name: field.default for field in fields(Declaration) if field.name != "tier"}
     values: dict[str, Any] = {}
     for word in shlex.split(line):
+        if word in BY_WORD:
+            values["tier"] = BY_WORD[word]
+            continue
         name, has_value, value = word.partition("=")
         if name not in empty:
-            raise ValueError(f"{name} is not one of {', '.join(empty)}")
+            raise ValueError(f"{word} is not one of {', '.join([*BY_WORD, *empty])}")
         kind: Any = type(empty[name])
         if bool(has_value) == (kind is bool):
             raise ValueError(f"{name} takes no value" if has_value else f"{name} needs a value")

@@ -4,17 +4,13 @@ import sys
 from collections.abc import Sequence
 
 from testing.suite.runner import Part, Result
+from testing.suite.tiers import Tier
 from testing.support.paths import REPOSITORY, TESTING
 
 
-def commands(name: str, *steps: Sequence[str], static: bool = False) -> Part:
-    """Returns a part that runs commands one after another."""
-
-    def work(result: Result) -> None:
-        for step in steps:
-            result.test(step)
-
-    return Part(name, work, static=static)
+def command(name: str, words: Sequence[str], tier: Tier) -> Part:
+    """Returns a part that runs one command."""
+    return Part(name, lambda result: result.test(words), tier=tier, static=tier is Tier.LINT, may_match=False)
 
 
 def book(result: Result) -> None:
@@ -29,15 +25,10 @@ def book(result: Result) -> None:
 
 
 TOOLS = [
-    commands("format", ["cargo", "fmt", "--all", "--check"], static=True),
-    Part("docs/book", book, static=True),
-    # Cargo runs one command at a time in a target folder, so these share a part.
-    commands(
-        "clippy",
-        ["cargo", "test", "--workspace", "--locked", "--doc"],
-        ["nice", "cargo", "clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"],
-    ),
-    commands("dist", [str(REPOSITORY / "packaging" / "test.sh")]),
+    command("format", ["cargo", "fmt", "--all", "--check"], Tier.LINT),
+    Part("docs/book", book, tier=Tier.LINT, static=True, may_match=False),
+    command("clippy", ["cargo", "clippy", "--workspace", "--all-targets", "--locked", "--", "-Dwarnings"], Tier.LINT),
+    command("dist", [str(REPOSITORY / "packaging" / "test.sh")], Tier.SYSTEM),
 ]
 
 # The longest parts start first, so that no core is idle at the end.

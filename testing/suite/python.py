@@ -9,7 +9,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 from testing.suite import declarations, needs
@@ -17,6 +17,10 @@ from testing.suite.declarations import Declaration
 from testing.suite.runner import Part, Result, time_limit
 from testing.support.packages import python_with
 from testing.support.paths import TESTING
+
+CLASS = re.compile(r"\bclass (\w+)")
+FUNCTION = re.compile(r"\bdef (\w+)")
+TEST = re.compile(r"\btest\w*")
 
 
 @dataclass(frozen=True)
@@ -36,10 +40,22 @@ class Entry:
         """Returns false if no test of the file has `name` in its own name, so that the file need not be imported."""
         if self.is_script:
             return name in self.module
-        # Tests are also inherited from the folder's other files.
-        helpers = [path for path in self.path.parent.glob("*.py") if not path.name.startswith("test_")]
-        text = self.module + "".join(path.read_text(encoding="utf-8") for path in (self.path, *helpers))
-        return all(word in text for word in re.findall(r"\w+", name))
+        words = f"{self.module} {words_of(self.path)}"
+        return all(word in words for word in name.split("."))
+
+
+@cache
+def words_of(path: Path) -> str:
+    """Returns the words that the names of a file's tests may have. `lint/test_imports.py` checks for missing ones."""
+    own = path.read_text(encoding="utf-8")
+    # Tests are also inherited from the folder's other files.
+    helpers = [file for file in path.parent.glob("*.py") if not file.name.startswith("test_")]
+    text = own + "".join(file.read_text(encoding="utf-8") for file in helpers)
+    words = {*CLASS.findall(text), *TEST.findall(text)}
+    if "in_each(" in own:
+        # The client libraries' tests get a class for each language, named after the function that starts it.
+        words.update(f"{name}_{function}" for name in CLASS.findall(own) for function in FUNCTION.findall(text))
+    return " ".join(words)
 
 
 def folder_defaults(folder: Path, root: Path) -> Declaration:
@@ -68,18 +84,19 @@ def parts(name: str = "", root: Path = TESTING) -> list[Part]:
     """Returns the parts. With a `name`, they run only the tests whose names contain it."""
     groups: dict[str, list[Entry]] = defaultdict(list)
     found = list(entries(root))
-    in_ci = {entry.declaration.part for entry in found if not entry.declaration.full}
     for entry in found:
-        part = entry.declaration.part
-        groups[f"{part}/full" if entry.declaration.full and part in in_ci else part].append(entry)
+        part, tier = entry.declaration.part, entry.declaration.tier
+        first_tier = min(other.declaration.tier for other in found if other.declaration.part == part)
+        groups[part if tier is first_tier else f"{part}/{tier.word}"].append(entry)
     return [
         Part(
             part,
             partial(run, members, name),
-            full=members[0].declaration.full,
+            tier=members[0].declaration.tier,
             alone=any(entry.declaration.alone for entry in members),
             static=all(entry.declaration.static for entry in members),
             repeat=all(entry.declaration.repeat for entry in members),
+            may_match=not name or any(entry.may_have(name) for entry in members),
         )
         for part, members in groups.items()
     ]

@@ -14,6 +14,8 @@ from pathlib import Path
 
 from testing.suite import skips
 from testing.suite.skips import Skip
+from testing.suite.tiers import Tier
+from testing.support.cargo import Target
 from testing.support.paths import REPOSITORY
 
 # Only ends a command that hangs. HW_SCALE multiplies it, as it does the work.
@@ -168,14 +170,19 @@ class Part:
 
     name: str
     work: Callable[[Result], None]
-    # Runs in `make test-full` only.
-    full: bool = field(default=False, kw_only=True)
+    tier: Tier = field(default=Tier.TEST, kw_only=True)
     # Measures the machine or fills it, so nothing runs beside it.
     alone: bool = field(default=False, kw_only=True)
-    # Needs no build.
+    # The runner builds nothing for it.
     static: bool = field(default=False, kw_only=True)
     # Runs tests of another part again, such as on another server release.
     repeat: bool = field(default=False, kw_only=True)
+    # The Rust test program that it runs.
+    target: Target | None = field(default=None, kw_only=True)
+    # Runs in `make check`.
+    needs_no_server: bool = field(default=False, kw_only=True)
+    # False if none of its tests has the text of T in its name.
+    may_match: bool = field(default=True, kw_only=True)
 
     def is_named(self, name: str) -> bool:
         """Returns whether a name is that of this part or of a group above it."""
@@ -188,7 +195,7 @@ def run_part(part: Part) -> Result:
     try:
         part.work(result)
     # A failed installation of packages exits with its output.
-    except (OSError, ValueError, KeyError, SystemExit) as error:
+    except (OSError, ValueError, KeyError, SystemExit, subprocess.CalledProcessError) as error:
         result.check(False, repr(error))
     result.seconds = time.monotonic() - started
     if os.environ.get("CI") == "true":

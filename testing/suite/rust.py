@@ -1,52 +1,60 @@
-"""Builds the workspace once and turns its test programs into parts."""
+"""Turns the workspace's test programs into parts, without building them.
 
-import json
-import os
+`make test` runs what plain `cargo test` runs. Ignored tests, and packages that are not default members, run later.
+"""
+
+import re
 import subprocess
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
-from testing.suite import declarations, needs
-from testing.suite.declarations import Declaration
+from testing.suite import declarations, needs, rust_names
+from testing.suite.declarations import Declaration, Selection
 from testing.suite.runner import Part, Result
-from testing.support.paths import REPOSITORY
+from testing.suite.tiers import Tier
+from testing.support import cargo
+from testing.support.cargo import Target
 
 # Many tests wait for sockets and timers, so more of them run at once than there are cores.
 THREADS = "4"
+DOC_EXAMPLE = re.compile(r"^\s*//[/!].*```", re.M)
+
+# The test programs that have been built.
+executables: dict[Target, str] = {}
 
 
-def build(*targets: str) -> list[dict[str, Any]]:
-    """Builds targets with the whole workspace's features, and returns Cargo's description of each artifact."""
-    command = ["cargo", "build", "--locked", "--workspace", *targets, "--message-format=json-render-diagnostics"]
-    output = subprocess.run(command, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True, check=True).stdout
-    messages = [json.loads(line) for line in output.splitlines()]
-    return [message for message in messages if message["reason"] == "compiler-artifact"]
+@dataclass(frozen=True)
+class Share:
+    """The ignored tests of a selection, or its other tests."""
+
+    selection: Selection
+    is_ignored: bool
+
+    def has(self, test: str, is_ignored: bool) -> bool:
+        """Returns whether a test belongs to it."""
+        # The space marks the start of the name, so that a module does not select another module's submodule.
+        return is_ignored == self.is_ignored and self.selection.has(f" {test}")
 
 
-def build_tests(name: str = "") -> list[Part]:
-    """Builds everything, tells later commands where it is, and returns the parts for the Rust tests."""
-    os.environ.setdefault("RUSTC_WRAPPER", str(Path(__file__).with_name("rustc.sh")))
-    programs = [artifact for artifact in build("--all-targets") if artifact["executable"]]
-    for program in programs:
-        if program["target"]["kind"] == ["bin"] and not program["profile"]["test"]:
-            os.environ[f"CARGO_BIN_EXE_{program['target']['name']}"] = program["executable"]
-    os.environ["HIGHWATER_BUILT"] = str(Path(os.environ["CARGO_BIN_EXE_highwater"]).parent)
-    tests = [program for program in programs if program["profile"]["test"]]
-    return sorted((part for program in tests for part in parts_of(program, name)), key=lambda part: part.name)
+def parts(text: str = "") -> list[Part]:
+    """Returns the parts. With a `text`, they run only the tests whose names contain it."""
+    found = [part for target in cargo.targets() for part in (*parts_of(target, text), *doctests(target, text))]
+    return sorted(found, key=lambda part: part.name)
 
 
-def demo_needs_no_second_build(result: Result) -> None:
-    """Checks that `make demo` uses what the tests built. Must run before any other part uses the binary."""
-    rebuilt = [it["target"]["name"] for it in build("--bin", "highwater") if not it["fresh"]]
-    remedy = "add the tests' features to testing/support/testkit/Cargo.toml"
-    result.check(not rebuilt, f"{rebuilt} were compiled twice; {remedy}")
+def first_tier(target: Target) -> Tier:
+    """Returns the tier of a target's tests that are not ignored."""
+    return Tier.TEST if target.is_default_member else Tier.SYSTEM
 
 
-def declared_in(root: Path) -> list[Declaration]:
-    """Returns the declarations of the test program whose first file is `root`. Each module's select its own tests."""
+def declared_in(target: Target) -> list[Declaration]:
+    """Returns the declarations of a test program. Each module's select its own tests."""
+    if target.kind != "test":
+        return [Declaration(part=target.kind)]
+    root = target.root
     declared = declarations.read(root)
     for path in sorted(set(root.parent.rglob("*.rs")) - {root}) if root.name == "main.rs" else []:
         module = "::".join(path.relative_to(root.parent).with_suffix("").parts).removesuffix("::mod")
@@ -55,31 +63,64 @@ def declared_in(root: Path) -> list[Declaration]:
     return declarations.cover_all_tests(declared, Declaration())
 
 
-def parts_of(program: dict[str, Any], name: str = "") -> Iterator[Part]:
+def way_to_run(declared: Declaration, is_ignored: bool) -> Declaration:
+    """Returns the part and the needs of a declaration's ignored tests, or of its other tests."""
+    way = replace(declared, only=(), skip=(), server=False)
+    if way.tier is Tier.TEST:
+        return replace(way, part=f"{way.part}/ignored".lstrip("/"), tier=Tier.SYSTEM) if is_ignored else way
+    return way if is_ignored or way.repeat else Declaration()
+
+
+def parts_of(target: Target, text: str = "") -> Iterator[Part]:
     """Yields `cargo/CRATE` for integration tests, `cargo/CRATE/PART`, or `cargo/CRATE/lib` for unit tests."""
-    folder, kind = Path(program["manifest_path"]).parent, program["target"]["kind"][0]
-    declared = declared_in(Path(program["target"]["src_path"])) if kind == "test" else [Declaration(part=kind)]
-    tests = [test for test in listed(program["executable"]) if name in test]
-    groups: dict[Declaration, set[str]] = {}
+    if not target.has_tests:
+        return
+    declared = declared_in(target)
+    has_server = any(each.server for each in declared)
+    ways: dict[Declaration, list[Share]] = defaultdict(list)
     for each in declared:
-        # The space marks the start of the name, so that a module does not select another module's submodule.
-        own = {test for test in tests if each.selection.has(f" {test}")}
-        groups.setdefault(replace(each, only=(), skip=()), set()).update(own)
-    for each, own in groups.items():
-        if own:
-            work = partial(run, program["executable"], sorted(own), folder, each)
-            part = f"cargo/{folder.name}/{each.part}".removesuffix("/")
-            yield Part(part, work, full=each.full, alone=each.alone, repeat=each.repeat)
+        for is_ignored in (False, True):
+            ways[way_to_run(each, is_ignored)].append(Share(each.selection, is_ignored))
+    ignores_any = any(re.search(r"\bignore( =|\])", source) for source in rust_names.sources(target.root))
+    for way, shares in ways.items():
+        if ignores_any or not all(share.is_ignored for share in shares):
+            yield Part(
+                f"cargo/{target.folder.name}/{way.part}".removesuffix("/"),
+                partial(run, target, shares, way, text),
+                tier=max(way.tier, first_tier(target)),
+                alone=way.alone,
+                repeat=way.repeat,
+                target=target,
+                needs_no_server=way.tier is Tier.TEST and not has_server,
+                may_match=rust_names.may_have(target.root, text),
+            )
 
 
-def listed(executable: str) -> list[str]:
+def doctests(target: Target, text: str) -> Iterator[Part]:
+    """Yields `cargo/CRATE/doc` for a library whose comments have examples."""
+
+    def work(result: Result) -> None:
+        result.test(["cargo", "test", "--locked", "--doc", f"--package={target.package}"], may_be_empty=True)
+
+    if target.has_doctests and any(map(DOC_EXAMPLE.search, rust_names.sources(target.root))):
+        name = f"cargo/{target.folder.name}/doc"
+        yield Part(name, work, tier=first_tier(target), static=True, needs_no_server=True, may_match=not text)
+
+
+def listed(executable: str | Path, *flags: str) -> list[str]:
     """Returns the names of a program's tests."""
-    output = subprocess.run([executable, "--list"], capture_output=True, text=True, check=True).stdout
+    output = subprocess.check_output([executable, "--list", *flags], text=True)
     return [line.removesuffix(": test") for line in output.splitlines() if line.endswith(": test")]
 
 
-def run(executable: str, tests: Sequence[str], folder: Path, declaration: Declaration, result: Result) -> None:
+def run(target: Target, shares: Sequence[Share], declaration: Declaration, text: str, result: Result) -> None:
     """Runs some tests of a program."""
-    if (env := needs.environment(declaration, result)) is not None:
-        command = [*needs.priority(declaration), executable, "--test-threads", THREADS, "--exact", *tests]
-        result.test(command, folder, env, timeout=declaration.timeout)
+    executable = executables[target]
+    ignored = set(listed(executable, "--ignored"))
+    tests = [it for it in listed(executable) if text in it and any(share.has(it, it in ignored) for share in shares)]
+    if hidden := [test for test in tests if not rust_names.may_have(target.root, test)]:
+        result.check(False, f"T= cannot find {hidden} in the source; extend testing/suite/rust_names.py")
+    if tests and (env := needs.environment(declaration, result)) is not None:
+        options = ["--test-threads", THREADS, "--include-ignored", "--exact"]
+        command = [*needs.priority(declaration), executable, *options, *tests]
+        result.test(command, target.folder, {**env, "HW_COUNTS_SKIPS": "1"}, timeout=declaration.timeout)

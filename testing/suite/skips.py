@@ -15,7 +15,7 @@ LEFT_OUT = re.compile(r"^Left out, because (.*): (.*)\.$", re.M)
 
 # Maps a pattern of "PART: REASON" to the part of `make test-full` that runs such tests on a suitable server.
 ASSIGNED = {
-    r"cargo/postgres(/\d+)?: needs PostgreSQL 1[4-8]": "cargo/postgres/18",
+    r"cargo/postgres(/\d+|/ignored)?: needs PostgreSQL 1[4-8]": "cargo/postgres/18",
 }
 
 

@@ -9,6 +9,8 @@ from unittest import mock
 
 from testing.suite import python, runner, rust
 from testing.suite.runner import Result
+from testing.suite.tiers import Tier
+from testing.support.cargo import Target
 from testing.support.paths import REPOSITORY
 
 TESTS = """
@@ -37,8 +39,8 @@ class Python(Files):
     def results(self, name=""):
         results = {}
         for part in python.parts(name, self.folder / "sample"):
-            results[part.name, part.full] = Result(part.name)
-            part.work(results[part.name, part.full])
+            results[part.name, part.tier is Tier.FULL] = Result(part.name)
+            part.work(results[part.name, part.tier is Tier.FULL])
         return results
 
     def passed(self, name=""):
@@ -56,6 +58,12 @@ class Python(Files):
         self.assertEqual(self.passed(), {("area", False): 2, ("area/full", True): 1, ("script", False): 1})
         self.assertEqual(self.passed("Fast.test_two"), {("area", False): 1})
         self.assertEqual(self.passed("absent"), {})
+
+    def test_a_file_may_leave_the_tier_of_its_folder(self):
+        self.write("sample/area/__init__.py", "# suite: part=area system")
+        self.write("sample/area/test_file.py", f"# suite: only=.Fast. test{TESTS}")
+        tiers = {part.name: part.tier for part in python.parts("", self.folder / "sample")}
+        self.assertEqual(tiers, {"area": Tier.TEST, "area/system": Tier.SYSTEM})
 
     def test_a_file_that_cannot_be_imported_fails(self):
         self.write("sample/test_file.py", "# suite: only=x\nimport absent")
@@ -75,20 +83,41 @@ class Python(Files):
 
 
 class Rust(Files):
+    def ran(self, tests, ignored=(), **target):
+        """Returns the tier and the tests of each part of a program with these tests."""
+        target = Target("crate", "test", "main", self.folder / "main.rs", Path("crate"), **target)
+        self.enterContext(mock.patch.object(rust, "listed", lambda _, *only: ignored if only else [*tests, *ignored]))
+        self.enterContext(mock.patch.dict(rust.executables, {target: ""}))
+        self.result, found = mock.Mock(), {}
+        for part in rust.parts_of(target):
+            self.result.test.reset_mock()
+            part.work(self.result)
+            for call in self.result.test.call_args_list:
+                found[part.name] = (part.tier, [word for word in call.args[0] if "::" in word])
+        return found
+
     def test_a_module_declares_only_its_own_tests(self):
-        root = self.write("main.rs", "// suite: part=18 postgres=18 skip=slow:: repeat full")
-        self.write("slow/mod.rs", "// suite: full")
-        target = {"kind": ["test"], "src_path": root}
-        program = {"manifest_path": "crate/Cargo.toml", "target": target, "executable": ""}
-        with mock.patch.object(rust, "listed", lambda _: ["new::a", "slow::b", "new::slow::c"]):
-            found = {part.name: (part.full, part.work.args[1]) for part in rust.parts_of(program)}
-            self.assertEqual([part.name for part in rust.parts_of(program, "::b")], ["cargo/crate/slow"])
+        self.write("main.rs", "// suite: part=18 skip=slow:: repeat full")
+        self.write("slow/mod.rs", '// suite: full\n#[ignore = "slow"]')
         expected = {
-            "cargo/crate": (False, ["new::a", "new::slow::c"]),
-            "cargo/crate/18": (True, ["new::a"]),
-            "cargo/crate/slow": (True, ["slow::b"]),
+            "cargo/crate": (Tier.TEST, ["new::a"]),
+            "cargo/crate/ignored": (Tier.SYSTEM, ["new::slow::c", "new::d"]),
+            "cargo/crate/18": (Tier.FULL, ["new::a", "new::d"]),
+            "cargo/crate/slow": (Tier.FULL, ["slow::b"]),
         }
-        self.assertEqual(found, expected)
+        self.assertEqual(self.ran(["new::a"], ["slow::b", "new::slow::c", "new::d"]), expected)
+
+    def test_the_first_tier_runs_what_plain_cargo_runs(self):
+        self.write("main.rs", "// suite: part=slow only=slow:: full")
+        self.assertEqual(self.ran(["slow::a"]), {"cargo/crate": (Tier.TEST, ["slow::a"])})
+        self.assertEqual(self.ran(["new::a"], is_default_member=False), {"cargo/crate": (Tier.SYSTEM, ["new::a"])})
+
+    def test_a_name_that_the_source_hides_fails(self):
+        self.write("main.rs", "mod new { #[tokio::test]\nasync fn written() {} }")
+        self.ran(["new::written"])
+        self.result.check.assert_not_called()
+        self.ran(["new::generated"])
+        self.result.check.assert_called_once_with(False, mock.ANY)
 
     def test_a_test_that_hangs_fails_by_name(self):
         notice = "has been running for over 60 seconds"

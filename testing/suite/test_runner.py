@@ -1,4 +1,4 @@
-"""The runner counts every kind of failure, and selects the right parts."""
+"""The runner counts every kind of failure."""
 
 import contextlib
 import io
@@ -7,7 +7,6 @@ import unittest
 from unittest import mock
 
 from testing.suite import runner
-from testing.suite.run import select
 from testing.suite.runner import Part, Result
 
 
@@ -52,16 +51,3 @@ class Scheduling(unittest.TestCase):
             results = runner.run_parts(parts, 2)
         self.assertEqual([result.name for result in results], ["missing", "a", "b", "alone"])
         self.assertTrue(runner.summary(results).endswith("PARTS=missing\n1 passed, 1 failed, 0 skipped"))
-
-    def test_selection(self):
-        available = [Part("x", print), Part("x/slow", print, full=True), Part("xy", print)]
-        for names, is_full, expected in (
-            ([], False, ["x", "xy"]),
-            ([], True, ["x", "x/slow", "xy"]),
-            (["x"], False, ["x"]),
-            (["x"], True, ["x", "x/slow"]),
-            (["x/slow"], False, ["x/slow"]),
-        ):
-            self.assertEqual([part.name for part in select(available, names, is_full)], expected)
-        with self.assertRaisesRegex(ValueError, "there is no part y"):
-            select(available, ["x", "y"], False)

@@ -11,7 +11,6 @@ from unittest import mock
 
 from testing.suite import run, runner, rust, skips
 from testing.suite.runner import Part
-from testing.support.paths import REPOSITORY
 
 PYTHON_TESTS = '''
 import unittest
@@ -70,8 +69,7 @@ class Skips(unittest.TestCase):
             self.assertEqual(totals(outcome(["sh", "-c", RUST_TESTS, reason], name, ci="true")), expected, name)
 
     def test_skips_are_assigned_to_parts_that_exist(self):
-        declared = rust.declared_in(REPOSITORY / "crates/postgres/tests/real/main.rs")
-        names = {f"cargo/postgres/{declaration.part}" for declaration in declared}
+        names = {part.name for part in rust.parts()}
         self.assertLessEqual(set(skips.ASSIGNED.values()), names)
 
 
@@ -82,9 +80,8 @@ class Resuming(unittest.TestCase):
         self.enterContext(mock.patch.object(run, "PROGRESS", Path(folder, "progress.json")))
         self.enterContext(mock.patch.object(run.parts, "TOOLS", [Part(name, self.work) for name in "abc"]))
         self.enterContext(mock.patch.object(run.python, "parts", lambda _: []))
-        self.enterContext(mock.patch.multiple(rust, build_tests=lambda _: [], demo_needs_no_second_build=id))
-        self.enterContext(mock.patch.object(run, "POSTGRES_SCRIPT", "true"))
-        self.enterContext(mock.patch.object(sys, "argv", ["run.py", "--full"]))
+        self.enterContext(mock.patch.object(rust, "parts", lambda _: []))
+        self.enterContext(mock.patch.object(run, "preparation"))
 
     def work(self, result):
         self.ran.append((result.name, os.environ["HW_SEED"]))
@@ -96,7 +93,7 @@ class Resuming(unittest.TestCase):
         self.ran.clear()
         environment = {"PATH": os.environ["PATH"], "JOBS": "1", **variables}
         with mock.patch.dict(os.environ, environment, clear=True), contextlib.redirect_stdout(io.StringIO()) as out:
-            run.main()
+            run.main("full")
         return out.getvalue().splitlines()[-1]
 
     def test_only_unfinished_parts_run_again_with_the_same_seed(self):

@@ -3,6 +3,7 @@
 # (as root, or with sudo that asks for no password), else it says what to install and ends with 1.
 # `install.sh test` also asks for what tests and benches need, `install.sh test compat` for what all of
 # other people's clients need besides. `install.sh mysql` asks for MariaDB instead of PostgreSQL.
+# `install.sh servers` asks for what `make test` needs, `lint` for the linters, and `rust` for the compilers alone.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -10,6 +11,9 @@ toolchain=$(sed -n 's/^channel = "\(.*\)"$/\1/p' rust-toolchain.toml)
 postgres_least=13
 java=openjdk-17-jdk-headless
 missing=()
+purpose=${1:-demo}
+
+is_for() { [[ " $* " == *" $purpose "* ]]; }
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
@@ -33,30 +37,38 @@ have_rust() { cargo --version 2>/dev/null | grep -qF "cargo $toolchain"; }
 # The packages, by their names on Debian and Ubuntu. Some of the libraries are C (zstd, ring).
 want cc build-essential
 want make build-essential
-want kcat kcat
-want curl curl
 have_python || missing+=(python3)
-if [ "${1:-}" = test ]; then
+if ! is_for rust lint; then
+    want kcat kcat
+    want curl curl
+fi
+if is_for test lint; then
     # librdkafka, which the broker is tried with, is built from source; its configure script asks for these.
     want c++ build-essential
     want pkg-config pkg-config
-    # Other people's Kafka clients are tried in a virtual environment.
+fi
+if is_for test servers lint; then
+    # Other people's clients and the linters run in virtual environments.
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
+fi
+if is_for test; then
     # Debezium Engine is what tests and benches compare with (testing/support/servers/debezium), and Apache Kafka what
     # they compare with and run on (testing/support/servers/kafka), with certificates of its own.
     want javac "$java"
     want mvn maven
+fi
+if is_for test servers; then
     want openssl openssl
     # A test of PostgreSQL's money type compiles a locale.
     [ -e /usr/share/i18n/locales/ja_JP ] || missing+=(locales)
 fi
-if [ "${2:-}" = compat ]; then
+if [ "${2:-}" = compat ] || is_for lint; then
     # For the TypeScript client, and for kafkajs, which `make compat` runs.
     want node nodejs
     want npm npm
     want shellcheck shellcheck
 fi
-[ "${1:-}" = mysql ] || have_postgres || missing+=(postgresql)
+is_for mysql rust lint || have_postgres || missing+=(postgresql)
 
 want_mariadb() { # program, MySQL's name for it, package
     local PATH=$PATH:/usr/sbin
@@ -70,7 +82,7 @@ want_mariadb() { # program, MySQL's name for it, package
     missing+=("$3")
 }
 
-if [ "${1:-}" = test ] || { [ "${1:-}" = mysql ] && [ -z "${MYSQL_RELEASE:-}" ]; }; then
+if is_for test servers || { [ "${1:-}" = mysql ] && [ -z "${MYSQL_RELEASE:-}" ]; }; then
     want_mariadb mariadbd mysqld mariadb-server-core
     want_mariadb mariadb mysql mariadb-client-core
 fi
@@ -146,7 +158,7 @@ if ! have_rust; then
 fi
 
 # The system's own Python cannot be made newer by apt-get, so this is said now and not half an hour into the tests.
-if [ "${2:-}" = compat ] && ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
+if { [ "${2:-}" = compat ] || is_for rust; } && ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
     echo "Missing: Python 3.11 or later as python3, as Debian 12 and Ubuntu 24.04 have it." >&2
     exit 1
 fi

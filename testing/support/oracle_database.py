@@ -6,7 +6,7 @@ import pathlib
 import socket
 
 from testing.support import processes
-from testing.support.server import built
+from testing.support.cargo import built
 from testing.support.waiting import wait_until
 
 THREADS, PDBS = 2, 2
@@ -14,7 +14,7 @@ THREADS, PDBS = 2, 2
 
 def build():
     """The server, the program that reads the books of a simulated database, and the one that serves it."""
-    folder = built("--bins")
+    folder = built("highwater", "oracle-sim", "oracle-double")
     return [os.path.join(folder, name) for name in ("highwater", "oracle-sim", "oracle-double")]
 
 

@@ -1,6 +1,5 @@
 """Builds and starts Highwater, and runs its command line."""
 
-import json
 import os
 import signal
 import subprocess
@@ -9,26 +8,16 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from testing.support import processes
+from testing.support.cargo import built
 from testing.support.kafka import Embedded
-from testing.support.paths import REPOSITORY
 from testing.support.rest import RestClient
 from testing.support.rest import RestError as RestError
 from testing.support.waiting import TIMEOUT, wait_until
 
 
-def built(*targets: str) -> str:
-    """Returns the folder of the programs. Builds Cargo's `targets` first, unless HIGHWATER_BUILT names the folder."""
-    if folder := os.environ.get("HIGHWATER_BUILT"):
-        return os.path.abspath(folder)
-    # With --workspace, the features are those of the tests, so nothing is compiled twice.
-    subprocess.run(["cargo", "build", "--locked", "--workspace", *targets], cwd=REPOSITORY, check=True)
-    command = ["cargo", "metadata", "--format-version", "1", "--no-deps", "--locked"]
-    return os.path.join(json.loads(subprocess.check_output(command, cwd=REPOSITORY))["target_directory"], "debug")
-
-
 def build() -> str:
     """Returns the path of the highwater binary, relative to the current folder because the demos print it."""
-    return os.path.relpath(os.path.join(built("--bin", "highwater"), "highwater"))
+    return os.path.relpath(os.path.join(built("highwater"), "highwater"))
 
 
 class Log(Protocol):

@@ -7,7 +7,7 @@ import os
 import subprocess
 
 from testing.support import processes
-from testing.support.server import built
+from testing.support.cargo import built
 
 USER, PASSWORD = "connect", "open-sesame"
 LOGIN = {"Authorization": "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()}
@@ -15,7 +15,7 @@ LOGIN = {"Authorization": "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encod
 
 def build():
     """The server and the simulator."""
-    folder = built("--bin", "highwater", "--bin", "servicenow-sim")
+    folder = built("highwater", "servicenow-sim")
     return os.path.join(folder, "highwater"), os.path.join(folder, "servicenow-sim")
 
 

@@ -1,6 +1,6 @@
 """Tests that each kind of fault raises its own counter of the comparator, and no other."""
 
-# suite: part=replicate-comparator static
+# suite: part=replicate-comparator static test
 
 import contextlib
 import copy

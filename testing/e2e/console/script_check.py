@@ -1,6 +1,6 @@
 """Lints and type-checks the console's scripts with the tools and settings of the TypeScript client."""
 
-# suite: part=console-script static needs= packages=
+# suite: part=console-script static needs= packages= lint
 
 import json
 import shutil

@@ -1,6 +1,6 @@
 """The scenarios that every destination of a trail must pass. A new destination adds one class at the end."""
 
-# suite: part=destinations
+# suite: part=destinations test
 
 from testing.e2e.destinations import destination_test
 

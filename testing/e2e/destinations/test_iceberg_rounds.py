@@ -1,6 +1,6 @@
 """The Iceberg sink's rounds: incomplete ones, large transactions and lost tables."""
 
-# suite: part=destinations
+# suite: part=destinations test
 
 import shutil
 from contextlib import contextmanager

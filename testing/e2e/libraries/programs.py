@@ -6,7 +6,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from testing.support.paths import REPOSITORY, target
+from testing.support.cargo import built_example
+from testing.support.paths import REPOSITORY
 from testing.support.packages import prepared, run
 from testing.support.npm_package import application, node
 
@@ -21,8 +22,6 @@ def install():
     """Runs this script anew where the library is installed from its folder, and returns only in that run."""
     if "HIGHWATER_INSTALLED" in os.environ:
         return
-    if "HIGHWATER_BUILT" not in os.environ:
-        run("cargo", "build", "--locked", "--workspace", "--examples", cwd=REPOSITORY)
     python = os.path.join(prepared("-".join(PACKAGES).replace("==", "-"), make_environment), "bin", "python")
     with tempfile.TemporaryDirectory(prefix="highwater-library-") as folder:
         run(python, *INSTALL, "--no-deps", "--no-build-isolation", "--target", folder, str(LIBRARY))
@@ -38,7 +37,7 @@ def make_environment(folder):
 
 def rust(example):
     """The command of an example of the crate."""
-    return [Path(os.environ.get("HIGHWATER_BUILT", f"{target()}/debug"), "examples", example).resolve()]
+    return [Path(built_example(example))]
 
 
 def python(example):

@@ -3,7 +3,7 @@
 It writes exactly once, so no row may be read twice; and the records, applied by key, must be the tables.
 """
 
-# suite: part=oracle-snapshot
+# suite: part=oracle-snapshot test
 
 import json
 import subprocess

@@ -1,6 +1,6 @@
 """Checks that each error code that stops a pipeline has a remedy test, and tests the reader of remedies."""
 
-# suite: part=remedies/coverage static
+# suite: part=remedies/coverage static lint
 
 import re
 import tomllib

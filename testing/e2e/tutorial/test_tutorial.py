@@ -1,6 +1,6 @@
 """How the tutorial is read, and what its texts stand for."""
 
-# suite: part=docs static
+# suite: part=docs static lint
 
 import unittest
 

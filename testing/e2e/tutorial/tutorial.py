@@ -18,7 +18,7 @@ from testing.support.iceberg_readers import PYICEBERG
 from testing.support.packages import python_with
 from testing.support.processes import free_ports
 from testing.support.paths import REPOSITORY
-from testing.support.server import built
+from testing.support.cargo import built
 from testing.support.postgres_source import Cluster
 
 PAGES = os.path.join(REPOSITORY, "docs", "tutorial")
@@ -66,7 +66,7 @@ def environment(folder, postgres_port, postgres_folder):
     with open(config, "w", encoding="utf-8") as file:
         file.write(f"[kafka]\nlisten = '127.0.0.1:{kafka}'\n[http]\nlisten = '127.0.0.1:{http}'\n")
     return os.environ | {
-        "PATH": os.pathsep.join([built("-q", "--bins"), postgres_folder, os.environ["PATH"]]),
+        "PATH": os.pathsep.join([built("highwater", "oracle-double"), postgres_folder, os.environ["PATH"]]),
         "HIGHWATER_CONFIG": config, "HIGHWATER_URL": f"http://127.0.0.1:{http}",
         "KAFKA": f"127.0.0.1:{kafka}", "HTTP": f"127.0.0.1:{http}", "PGHOST": "127.0.0.1", "PGPORT": postgres_port,
         "ORACLE_PORT": str(oracle), "XDG_STATE_HOME": os.path.join(folder, "state"),

@@ -1,5 +1,7 @@
 """Kills the server and moves partitions while the HTTP sink delivers to a receiver that fails at random."""
 
+# suite: part=kills/webhook only=survives_kills test
+
 import json
 import os
 import random

@@ -1,6 +1,6 @@
 """The comparison fails for each kind of difference, and normalisation hides only what must differ."""
 
-# suite: part=debezium-comparator static
+# suite: part=debezium-comparator static test
 
 import copy
 import unittest

@@ -7,7 +7,8 @@ runs another program of this folder with the packages of a client in Python.
 import os
 import sys
 
-from testing.support.paths import KAFKA_SCRIPT, REPOSITORY, target
+from testing.support.cargo import built_example
+from testing.support.paths import KAFKA_SCRIPT
 from testing.support.packages import node_modules, python_with, run
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -40,10 +41,7 @@ def in_java(_name):
 
 def in_rust(_name):
     """The command of rdkafka's program, built unless the tests built it."""
-    if built := os.environ.get("HIGHWATER_BUILT"):
-        return [os.path.join(built, "examples", "rdkafka_client")]
-    run("cargo", "build", "--locked", "--workspace", "--example", "rdkafka_client", cwd=REPOSITORY)
-    return [os.path.join(target(), "debug", "examples", "rdkafka_client")]
+    return [built_example("rdkafka_client")]
 
 
 def plain(name):

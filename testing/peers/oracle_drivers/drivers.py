@@ -11,8 +11,8 @@ import subprocess
 import sys
 import tempfile
 
-from testing.support.paths import REPOSITORY, target
-from testing.support.packages import node_modules, python_with, run
+from testing.support.cargo import built_example
+from testing.support.packages import node_modules, python_with
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -23,10 +23,7 @@ PATIENCE = 300
 
 def build():
     """The scripted server, built unless the tests built it."""
-    built = os.environ.get("HIGHWATER_BUILT")
-    if not built:
-        run("cargo", "build", "--locked", "--workspace", "--example", "scripted_oracle", cwd=REPOSITORY)
-    return os.path.join(built or os.path.join(target(), "debug"), "examples", "scripted_oracle")
+    return built_example("scripted_oracle")
 
 
 def commands():

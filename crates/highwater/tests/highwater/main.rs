@@ -1,5 +1,7 @@
 //! Integration tests that run the `highwater` binary as a separate process.
 
+// suite: server
+
 #![allow(
     unreachable_pub,
     clippy::print_stdout,

@@ -1,5 +1,7 @@
 //! The connector against the simulated SQL Server in `testing/simulators/sqlserver`. No real server takes part.
 
+// suite: server
+
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,6 +1,7 @@
 """Order, schema changes, snapshots, and the features that all sources share."""
 
-# suite: part=sqlserver-long only=.Long. full
+# suite: part=sqlserver-long only=.Long. skip=resumes_after_rows full
+# suite: part=kills/sqlserver only=resumes_after_rows test
 
 import json
 import re

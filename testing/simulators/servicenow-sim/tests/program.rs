@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 #[test]
 fn binary_prints_its_url_and_requires_authentication() {
-    let mut command = Command::new(std::env::var_os("CARGO_BIN_EXE_servicenow-sim").unwrap());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_servicenow-sim"));
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let (mut url, mut answer) = (String::new(), String::new());
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut url).unwrap();

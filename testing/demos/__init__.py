@@ -1,0 +1,3 @@
+"""The demos: workload, client, fault injection and comparison."""
+
+# suite: system

@@ -1,0 +1,3 @@
+"""Tests of the binary from outside."""
+
+# suite: system

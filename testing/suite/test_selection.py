@@ -1,0 +1,90 @@
+"""Each command selects the right parts, and builds only their programs."""
+
+import os
+import unittest
+from collections import Counter
+from unittest import mock
+
+from testing.suite import preparation, python, run, selection
+from testing.suite.runner import Part
+from testing.suite.tiers import Tier
+from testing.support import cargo
+
+PARTS = [
+    Part("x", print),
+    Part("x/browser", print, tier=Tier.SYSTEM),
+    Part("x/slow", print, tier=Tier.FULL),
+    Part("x/again", print, tier=Tier.FULL, repeat=True),
+    Part("xy", print, may_match=False),
+    Part("z/style", print, tier=Tier.LINT),
+    Part("z/slow", print, tier=Tier.FULL),
+]
+
+
+def names(parts):
+    return [part.name for part in parts]
+
+
+class Choices(unittest.TestCase):
+    def test_names(self):
+        for asked, tier, expected in (
+            (["x"], Tier.TEST, ["x"]),
+            (["x"], Tier.SYSTEM, ["x", "x/browser"]),
+            (["x"], Tier.FULL, ["x", "x/browser", "x/slow", "x/again"]),
+            (["x/slow"], Tier.TEST, ["x/slow"]),
+            (["z"], Tier.TEST, ["z/style"]),
+        ):
+            self.assertEqual(names(selection.of_names(PARTS, asked, tier)), expected)
+        with self.assertRaisesRegex(ValueError, "there is no part y"):
+            selection.of_names(PARTS, ["x", "y"], Tier.TEST)
+
+    def test_a_text_selects_every_tier_but_no_repeats(self):
+        self.assertEqual(names(selection.of_text(PARTS, ["x", "xy"], Tier.TEST)), ["x", "x/browser", "x/slow"])
+        self.assertEqual(names(selection.of_text(PARTS, ["x/again"], Tier.TEST)), ["x/again"])
+        self.assertIn("x/again", names(selection.of_text(PARTS, [], Tier.FULL)))
+
+
+class Repository(unittest.TestCase):
+    def built(self, command="test", parts=(), text="", crate=""):
+        """Returns the test programs and other programs that a command builds."""
+        built = set()
+
+        def build_tests(targets):
+            built.update(f"{target.folder.name} {target.kind}" for target in targets)
+            return {}
+
+        def build_programs(*programs):
+            built.update(programs)
+            return "folder"
+
+        with (
+            mock.patch.dict(os.environ, P=crate, HIGHWATER_BUILT=""),
+            mock.patch.multiple(cargo, build_tests=build_tests, build_programs=build_programs),
+        ):
+            preparation.build(run.select(command, parts, text), is_whole_tier=not (parts or text))
+        return built
+
+    def test_a_crate_builds_its_tests_that_need_no_server(self):
+        self.assertEqual(self.built("check", crate="cdc"), {"cdc lib", "cdc test"})
+        for crate in ("postgres", "highwater-postgres", "crates/postgres/"):
+            self.assertEqual(self.built("check", crate=crate), {"postgres lib"})
+        with self.assertRaisesRegex(ValueError, "there is no crate cbc; choose from .*cdc"):
+            self.built("check", crate="cbc")
+
+    def test_a_text_builds_the_programs_that_have_it(self):
+        self.assertEqual(self.built(text="every_run_draws_the_same"), {"testkit lib"})
+        self.assertEqual(self.built(text="trail_survives_kills"), {"highwater"})
+        self.assertEqual(self.built(text="no_such_name_anywhere"), set())
+
+    def test_a_part_builds_its_own_program(self):
+        self.assertEqual(self.built(parts=["cargo/log/model"]), {"log test"})
+        self.assertEqual(self.built("lint"), set())
+
+    def test_the_first_tier_needs_no_optional_package_or_server(self):
+        self.assertEqual({"interop test", "client lib", "log test"} & self.built(), {"log test"})
+        for each in (entry.declaration for entry in python.entries()):
+            self.assertFalse(each.tier is Tier.TEST and (each.postgres or each.mysql or each.needs), each)
+
+    def test_the_parts_have_different_names(self):
+        counts = Counter(names(run.select("full", [], "")))
+        self.assertEqual([name for name, count in counts.items() if count > 1], [])
