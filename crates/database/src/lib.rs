@@ -23,6 +23,7 @@ mod session;
 mod settings;
 mod text;
 mod url;
+mod url_keys;
 
 pub use address::Address;
 pub use engine::{Engine, standard_literal};

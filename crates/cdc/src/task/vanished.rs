@@ -32,8 +32,9 @@ pub type Vanished = Result<Option<Vec<(i32, Bytes)>>, ConnectorError>;
 #[derive(Debug)]
 pub struct Search {
     topic: Arc<str>,
-    /// The names of the database, the schema and the table.
-    names: [String; 3],
+    /// The names of the database, the schema and the table. `None` if every record of the topic
+    /// counts as the table's.
+    names: Option<[String; 3]>,
     is_shared: bool,
     position: String,
     generation: Generation,
@@ -48,7 +49,7 @@ impl Search {
         position: String,
         generation: Generation,
     ) -> Self {
-        let (topic, names) = (Arc::clone(table.topic()), table.names.clone());
+        let (topic, names) = (Arc::clone(table.topic()), Some(table.names.clone()));
         Self { is_shared: topics.is_shared(&topic), topic, names, position, generation }
     }
 
@@ -124,7 +125,8 @@ impl Search {
             schema: Option<String>,
             table: String,
         }
-        let (value, [database, schema, table]) = (payload(value), &self.names);
+        let Some([database, schema, table]) = &self.names else { return true };
+        let value = payload(value);
         match serde_json::from_slice(value) {
             Ok(Envelope { source }) => {
                 // A PostgreSQL database can be renamed, and is not part of the topic's name.
@@ -138,6 +140,21 @@ impl Search {
             Err(_) => !self.is_shared,
         }
     }
+}
+
+/// Sends to `found` every key of `topic` whose latest record has a value and is older than the
+/// snapshot that `began` at this position.
+///
+/// The topic must contain only one table's records, and must not be written to during the search.
+#[deprecated(since = "0.4.0", note = "use `Search`, which ignores the records of other tables")]
+pub async fn find(
+    store: Arc<dyn TaskStore>,
+    topic: Arc<str>,
+    began: (String, Generation),
+    found: mpsc::Sender<Vanished>,
+) {
+    let (position, generation) = began;
+    Search { topic, names: None, is_shared: false, position, generation }.run(store, found).await;
 }
 
 /// Strips the embedded schema or schema registry header from an encoded key or value.

@@ -110,18 +110,23 @@ impl Tls {
                 _ => ChannelBindingMode::Prefer,
             },
         };
+        tls.problem().map_or(Ok(tls), Err)
+    }
+
+    /// Returns the reason that the settings contradict each other, if they do.
+    pub fn problem(&self) -> Option<String> {
         // Anyone can get a certificate from a public CA, so only the host name identifies the server.
-        let problem = if tls.root == SYSTEM_ROOTS && tls.mode != SslMode::VerifyFull {
+        let problem = if self.root == SYSTEM_ROOTS && self.mode != SslMode::VerifyFull {
             "database.sslrootcert=system requires database.sslmode=verify-full"
-        } else if tls.root.is_empty() && tls.mode == SslMode::VerifyCa {
+        } else if self.root.is_empty() && self.mode == SslMode::VerifyCa {
             "database.sslmode is verify-ca, but database.sslrootcert is not set; to trust the \
              system's CAs, use verify-full"
-        } else if tls.certificate.is_empty() != tls.key.is_empty() {
+        } else if self.certificate.is_empty() != self.key.is_empty() {
             "database.sslcert and database.sslkey must be set together"
         } else {
-            return Ok(tls);
+            return None;
         };
-        Err(problem.to_owned())
+        Some(problem.to_owned())
     }
 
     /// Reads the files and builds the client configuration.
