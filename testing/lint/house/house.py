@@ -15,6 +15,8 @@ from testing.lint.house.rust_source import functions
 from testing.support.paths import REPOSITORY
 
 CRATES = REPOSITORY / "crates"
+# These files are never edited, so no rule applies to them.
+FROZEN = REPOSITORY / "testing/released/rust/frozen"
 
 SYSTEMS = {"oracle", "postgres", "mysql", "sqlserver", "servicenow"}
 # Arrows point down only: a crate may use those named here (ARCHITECTURE.md, "Crates").
@@ -105,7 +107,8 @@ def source_files():
     """Rust files of the crates and of what stands beside them, by their path in the repository."""
     for folder in (CRATES, REPOSITORY / "testing"):
         for path in sorted(folder.rglob("*.rs")):
-            yield str(path.relative_to(REPOSITORY)), path.read_text()
+            if FROZEN not in path.parents:
+                yield str(path.relative_to(REPOSITORY)), path.read_text()
 
 
 def names(paths):
