@@ -290,15 +290,27 @@ mod tests {
         let unknown =
             DuplicateCheck::Duplicate { base_offset: -1, last_offset: 104, timestamp: -1 };
         assert_eq!(check(&producers, &batch(0, 5, 5, 0)).unwrap(), unknown);
-        assert!(check(&producers, &batch(0, 8, 5, 0)).is_err(), "it overlaps");
+        assert!(
+            matches!(
+                check(&producers, &batch(0, 8, 5, 0)),
+                Err(LogError::OutOfOrderSequence { .. })
+            ),
+            "it overlaps"
+        );
         assert_eq!(check(&producers, &batch(0, 15, 1, 0)).unwrap(), DuplicateCheck::New);
     }
 
     #[test]
     fn a_gap_and_a_batch_of_another_size_are_out_of_order() {
         let producers = after_batches(&[batch(0, 0, 3, 0)]);
-        assert!(check(&producers, &batch(0, 4, 1, 0)).is_err());
-        assert!(check(&producers, &batch(0, 0, 2, 0)).is_err());
+        assert!(matches!(
+            check(&producers, &batch(0, 4, 1, 0)),
+            Err(LogError::OutOfOrderSequence { .. })
+        ));
+        assert!(matches!(
+            check(&producers, &batch(0, 0, 2, 0)),
+            Err(LogError::OutOfOrderSequence { .. })
+        ));
         assert_eq!(check(&producers, &batch(0, 3, 1, 0)).unwrap(), DuplicateCheck::New);
         assert_eq!(
             check(&producers, &part(8, 77, 3)).unwrap(),
@@ -388,7 +400,10 @@ mod tests {
         let mut producers = after_batches(&[unnumbered]);
         assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), DuplicateCheck::New);
         let old = Sequenced { epoch: 2, ..unnumbered };
-        assert!(producers.check(&old, Origin::Coordinator).is_err());
+        assert!(matches!(
+            producers.check(&old, Origin::Coordinator),
+            Err(LogError::InvalidProducerEpoch { .. })
+        ));
         producers.restore(&producers.kept()[0].clone());
         assert_eq!(producers.states()[0].last_sequence, -1);
         assert_eq!(producers.check(&unnumbered, Origin::Coordinator).unwrap(), DuplicateCheck::New);

@@ -104,7 +104,10 @@ mod tests {
         verifications.note(7, 2, 5, 0);
         verifications.note(7, 1, 0, 0);
         verifications.check(&batch(7, 5)).unwrap();
-        assert!(verifications.check(&batch(7, 6)).is_err());
+        assert!(matches!(
+            verifications.check(&batch(7, 6)),
+            Err(LogError::OutOfOrderSequence { .. })
+        ));
     }
 
     #[test]

@@ -365,7 +365,10 @@ fn last_sequence_survives_compaction_without_snapshots() {
     let bench = Bench { log: support::open(dir.path()).unwrap(), dir };
     let partition = bench.partition();
     assert_eq!(partition.put(numbered(7, 2, "a")).base_offset, 2, "sent again");
-    assert!(partition.try_put(numbered(7, 5, "a")).is_err(), "a gap");
+    assert!(
+        matches!(partition.try_put(numbered(7, 5, "a")), Err(LogError::OutOfOrderSequence { .. })),
+        "a gap"
+    );
     assert_eq!(partition.put(numbered(7, 3, "a")).base_offset, 4);
 }
 

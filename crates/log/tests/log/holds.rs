@@ -59,8 +59,20 @@ fn delete_records_is_rejected_with_the_name_of_the_hold() {
     }
     assert_eq!(log_start(&partition), 0);
     assert_eq!(partition.delete_records(7).unwrap(), 7);
-    assert!(set(&bench.log, &[("highwater.hold.late", "6")]).is_err(), "that is gone");
-    assert!(set(&bench.log, &[("highwater.hold.late", "1:9")]).is_err(), "there is no partition 1");
+    assert!(
+        matches!(
+            set(&bench.log, &[("highwater.hold.late", "6")]),
+            Err(LogError::InvalidConfig { .. })
+        ),
+        "that is gone"
+    );
+    assert!(
+        matches!(
+            set(&bench.log, &[("highwater.hold.late", "1:9")]),
+            Err(LogError::InvalidConfig { .. })
+        ),
+        "there is no partition 1"
+    );
     set(&bench.log, &[("highwater.hold.audit", "7 until 2020-01-01T00:00:00Z")]).unwrap();
     assert_eq!(partition.delete_records(9).unwrap(), 9, "the first one has ended");
     assert!(matches!(partition.delete_records(10), Err(LogError::Held { .. })));
@@ -92,7 +104,7 @@ fn full_log_runs_retention_and_then_breaks_the_largest_hold() {
     assert_eq!(log.make_room(NOW), 2, "what lies below the holds");
     t.put(batch(&[NOW, NOW]));
     t.put(batch(&[NOW, NOW]));
-    assert!(t.try_put(batch(&[1, 1])).is_err());
+    assert!(matches!(t.try_put(batch(&[1, 1])), Err(LogError::TotalLimit { .. })));
     assert_eq!(log.make_room(NOW), 8, "t keeps more than small");
     assert_eq!(log_start(&t), 20);
     t.put(batch(&[NOW, NOW]));

@@ -146,7 +146,10 @@ fn corrupt_closed_segment_takes_only_its_partition_offline() {
     assert!(text.contains("00000000000000000000.log"), "{text}");
     assert!(text.contains(&format!("position {second}")), "{text}");
     assert!(text.contains("LOG_DAMAGED"), "{text}");
-    assert!(partition.read(0, 1, true, Visible::HighWatermark).is_err());
+    assert!(matches!(
+        partition.read(0, 1, true, Visible::HighWatermark),
+        Err(LogError::Offline { .. })
+    ));
     assert_eq!(fs::read(&path).unwrap(), bytes, "nothing was changed");
     assert_eq!(bench.log.partition("t", 1).unwrap().put(batch(&[6])).base_offset, 1);
 }

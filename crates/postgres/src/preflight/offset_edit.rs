@@ -274,7 +274,11 @@ mod tests {
     #[test]
     fn an_unfinished_snapshot_has_no_position_to_move() {
         let current = r#"{"state":"snapshot","lsn":"0/600"}"#;
-        assert!(edit_from(current, r#"{"lsn":"0/600"}"#, true).is_err());
+        assert!(
+            edit_from(current, r#"{"lsn":"0/600"}"#, true)
+                .unwrap_err()
+                .contains("snapshot is not finished")
+        );
     }
 
     #[test]

@@ -69,7 +69,8 @@ async fn a_table_is_not_added_to_a_publication_that_would_leave_its_column_out()
 async fn the_doctor_reports_an_existing_publication_that_blocks_updates() {
     let schema = format!("{STORED}; create publication dbz_publication for table t, hw_mark");
     let Some(mut rig) = rig(&schema).await else { return };
-    assert!(rig.db.batch_execute("update t set a = 2").await.is_err());
+    let blocked = rig.db.batch_execute("update t set a = 2").await.unwrap_err();
+    assert!(format!("{blocked:?}").contains("cannot update table"), "{blocked:?}");
     let finding = async |rig: &Rig| {
         let findings = rig.examine().await.unwrap();
         findings.into_iter().find(|finding| finding.code == code::REPLICA_IDENTITY)

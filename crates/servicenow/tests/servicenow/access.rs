@@ -217,6 +217,7 @@ async fn truncated_or_oversized_response_is_requested_again() {
         wait(20).await;
     }
     assert!(world.requests(PAGE).len() > 50 / 7 && world.requests("login.do").is_empty());
+    assert!(world.instance().faults.iter().all(|it| it.times == 0), "a fault did not fire");
 }
 
 #[tokio::test]

@@ -159,6 +159,7 @@ async fn a_table_that_is_too_large_to_count_is_read_without() {
     let on = "no_count=false&sysparm_query=sys_updated_on>=1970".into();
     world.instance().faults.push(Scheduled { fault: Fault::HalfArray, on, skip: 0, times: 1_000 });
     assert_eq!(Source::run(&world, "t.batch.size=100").await.records().len(), 500);
+    assert!(world.instance().faults[0].times < 1_000, "the fault did not fire");
 }
 
 #[tokio::test(start_paused = true)]

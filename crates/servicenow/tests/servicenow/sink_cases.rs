@@ -39,6 +39,7 @@ async fn instance_responses_are_classified() {
         world.instance().fail_once("POST", fault);
         let mut sink = creating(&world, &format!("{REPORTED}; reporter.success.topic=done"), 1);
         sink.finish().await.unwrap();
+        assert_eq!(world.instance().faults[0].times, 0, "{fault:?} did not fire");
         assert_eq!(
             (&sink.reports()[0]["classification"], rows(&world)),
             (&classification, made),
@@ -203,6 +204,7 @@ async fn persistent_500_rejects_the_record_unless_all_requests_fail() {
             times: 20,
         });
         sink.finish().await.unwrap();
+        assert!(world.instance().faults[0].times < 20, "the fault on {on} did not fire");
         assert_eq!(
             Vec::from_iter(sink.reports().iter().map(|it| &it["classification"])),
             classifications

@@ -103,6 +103,7 @@ fn configurations_that_connect_rejects_are_rejected() {
         let theirs = ask("transform", &class, &borrowed(&config), &to_json(&all()[1]));
         assert!(theirs.is_err(), "{class} {config:?}: {theirs:?}");
         let problems = new_transform(&class, &options(&config)).map(drop).unwrap_err();
+        assert!(!problems.is_empty(), "{class} {config:?}");
         assert!(problems.iter().all(|problem| !problem.message.is_empty()), "{class} {config:?}");
     }
 }

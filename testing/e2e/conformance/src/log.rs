@@ -113,6 +113,7 @@ impl Log {
 
     /// Panics if a record of any topic contains `text`.
     pub(crate) fn assert_never_has(&self, text: &str) {
+        assert!(self.events().next().is_some(), "no event was delivered");
         for record in self.entries.iter().filter_map(|entry| entry.record.as_ref()) {
             let value = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
             assert!(!value.contains(text), "topic {} received {value}", record.topic);

@@ -78,6 +78,7 @@ fn power_loss_keeps_every_acknowledged_catalog_change() {
         let mut unknown = None;
         bench.fs.fail_dir_syncs(u32::from(stop % 7 == 0));
         drop(bench.log.set_config("t", Overrides::new()));
+        assert_eq!(bench.fs.faults_fired(), u64::from(stop % 7 == 0));
         bench.fs.stop_after(Some(stop));
         for at in 0..34 {
             let (name, config) = (format!("t{at}"), topic_config(&[("retention.ms", "5")]));

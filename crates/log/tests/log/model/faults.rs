@@ -115,7 +115,7 @@ fn restart_does_not_trust_data_whose_sync_failed() {
     bench.put();
     bench.append().unwrap();
     bench.fs.fail_syncs(1);
-    assert!(bench.partition().flush().is_err());
+    assert!(matches!(bench.partition().flush(), Err(LogError::Poisoned { .. })));
     let bench = bench.kill();
     let shown = bench.partition().watermarks_now();
     assert_eq!((shown.high_watermark, shown.leader_epoch), (2, 1));
@@ -169,7 +169,7 @@ fn segment_of_a_failed_roll_does_not_reappear_after_truncation() {
         bench.append().unwrap();
         // Both the roll and its rollback fail.
         bench.fs.fail_dir_syncs(2);
-        assert!(bench.partition().roll().is_err());
+        assert!(matches!(bench.partition().roll(), Err(LogError::Io { action: "sync", .. })));
         assert_eq!(bench.partition().watermarks_now().state, PartitionState::Poisoned);
     };
     // The second batch was synced, so it may survive if the power loss removes the truncation
@@ -185,7 +185,10 @@ fn recovery_syncs_the_log_start_before_removing_segments() {
             bench.partition().roll().unwrap();
         }
         bench.fs.fail_dir_syncs(1);
-        assert!(bench.partition().delete_records(4).is_err());
+        assert!(matches!(
+            bench.partition().delete_records(4),
+            Err(LogError::Io { action: "sync", .. })
+        ));
     };
     interrupted_starts(prepare, 6..=6);
 }
@@ -252,7 +255,10 @@ fn retention_does_not_lower_a_log_start_whose_update_failed() {
         bench.partition().roll().unwrap();
     }
     bench.fs.fail_dir_syncs(1);
-    assert!(bench.partition().delete_records(6).is_err());
+    assert!(matches!(
+        bench.partition().delete_records(6),
+        Err(LogError::Io { action: "sync", .. })
+    ));
     assert_eq!(bench.partition().watermarks_now().log_start, 6);
     // Retention deletes one of the four segments, which ends well below the log start.
     let most = (bench.partition().size() / 4 * 3).to_string();
@@ -295,7 +301,10 @@ fn partition_reopens_itself_after_disk_errors_at_startup() {
         let partition = log.partition("t", 0).unwrap();
         if refusals > 1 {
             assert_eq!(partition.watermarks_now().state, PartitionState::Offline);
-            assert!(partition.read(0, 1, true, Visible::HighWatermark).is_err());
+            assert!(matches!(
+                partition.read(0, 1, true, Visible::HighWatermark),
+                Err(LogError::Offline { .. })
+            ));
             log.housekeep(i64::MAX / 2);
         }
         if refusals > 2 {
@@ -370,7 +379,10 @@ fn recovery_syncs_a_topic_deletion_before_removing_folders() {
             let bench = Bench::seeded(seed, &[]);
             bench.put();
             bench.fs.fail_dir_syncs(1);
-            assert!(bench.log.delete_topic("t").is_err());
+            assert!(matches!(
+                bench.log.delete_topic("t"),
+                Err(LogError::Io { action: "sync", .. })
+            ));
             let Bench { fs, log } = bench;
             drop(log);
             fs.kill();

@@ -39,6 +39,7 @@ struct State {
     stop_after: Option<u32>,
     stopped: bool,
     syncs: u64,
+    faults_fired: u64,
 }
 
 /// The model file system. Clones share its state.
@@ -60,6 +61,7 @@ impl ModelFs {
             stop_after: None,
             stopped: false,
             syncs: 0,
+            faults_fired: 0,
         })))
     }
 
@@ -113,6 +115,12 @@ impl ModelFs {
     /// Makes all operations fail after `changes` more changes, until the next kill or power loss.
     pub fn stop_after(&self, changes: Option<u32>) {
         self.state().stop_after = changes;
+    }
+
+    /// Returns the number of operations that failed for lack of space or with an injected disk
+    /// error.
+    pub fn faults_fired(&self) -> u64 {
+        self.state().faults_fired
     }
 
     pub fn is_stopped(&self) -> bool {
@@ -226,17 +234,22 @@ impl State {
         self.nodes.iter().map(names).sum()
     }
 
-    fn take_inode(&self) -> io::Result<()> {
+    fn fire(&mut self, error: io::Error) -> io::Result<()> {
+        self.faults_fired += 1;
+        Err(error)
+    }
+
+    fn take_inode(&mut self) -> io::Result<()> {
         if self.inodes.is_some_and(|inodes| self.names() >= inodes) {
-            return Err(io::ErrorKind::StorageFull.into());
+            return self.fire(io::ErrorKind::StorageFull.into());
         }
         self.take_space(BLOCK)
     }
 
-    fn take_space(&self, bytes: usize) -> io::Result<()> {
+    fn take_space(&mut self, bytes: usize) -> io::Result<()> {
         match self.capacity {
             Some(capacity) if self.used() + bytes > capacity => {
-                Err(io::ErrorKind::StorageFull.into())
+                self.fire(io::ErrorKind::StorageFull.into())
             }
             _ => Ok(()),
         }
@@ -290,7 +303,7 @@ impl FileSystem for ModelFs {
         state.step()?;
         if state.failing_dir_syncs > 0 {
             state.failing_dir_syncs -= 1;
-            return Err(io::Error::other("the folder could not be synced"));
+            return state.fire(io::Error::other("the folder could not be synced"));
         }
         state.dir(path)?.sync();
         Ok(())
@@ -413,7 +426,7 @@ impl File for ModelFile {
         if left == Some(0) {
             let part = state.dice.below(data.len() as u64) as usize;
             state.file(self.node).write(&data[..part], position);
-            return Err(io::Error::other("the disk refused"));
+            return state.fire(io::Error::other("the disk refused"));
         }
         state.file(self.node).write(data, position);
         Ok(())
@@ -451,7 +464,7 @@ impl File for ModelFile {
             state.failing_syncs -= 1;
             let mut dice = Dice::new(state.dice.next());
             state.file(self.node).fail_sync(&mut dice);
-            return Err(io::Error::other("the disk refused"));
+            return state.fire(io::Error::other("the disk refused"));
         }
         state.file(self.node).sync();
         Ok(())

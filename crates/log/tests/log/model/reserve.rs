@@ -77,7 +77,7 @@ fn control_topics_get_half_of_the_reserve_and_other_topics_none() {
     assert!((1..=(256 + 36) << 10).contains(&written), "{written}");
     // This would be enough for the append, but the reserve comes first.
     bench.fs.leave_space(Some(100_000));
-    assert!(append(&bench.log, "new").is_err());
+    assert!(matches!(append(&bench.log, "new"), Err(LogError::NoSpace { .. })));
     bench.fs.leave_space(Some(0));
     bench.log.delete_topic("t").unwrap();
 }

@@ -115,22 +115,35 @@ fn compacted() -> Vec<(i64, Vec<u8>)> {
     records(&all)
 }
 
+/// Returns the number of file system changes in a compaction pass.
+fn changes_in_a_pass() -> u32 {
+    let is_enough = |changes: &u32| {
+        let bench = filled(1);
+        bench.fs.stop_after(Some(*changes));
+        // The result does not show completion, because it also counts a failed pass.
+        bench.log.run_compaction(NOW);
+        !bench.fs.is_stopped()
+    };
+    (0..1_000).find(is_enough).expect("the pass ends")
+}
+
 /// Crashes a compaction pass at each file system change in turn, and checks the recovered log.
-/// Returns the number of passes that finished before the crash.
 ///
 /// If `again` is set, a power loss also interrupts recovery.
-fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) -> usize {
-    let mut whole = 0;
+fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) {
+    let changes = changes_in_a_pass();
+    let mut crashes_checked = 0;
     let (before, after) = {
         let bench = filled(1);
         let all: Vec<Batch> = segments(&bench.fs).into_values().flatten().collect();
         (records(&all), compacted())
     };
-    for (seed, stop) in (0..seeds).flat_map(|seed| (0..130).map(move |stop| (seed, stop))) {
+    for (seed, stop) in (0..seeds).flat_map(|seed| (0..=changes).map(move |stop| (seed, stop))) {
         let place = format!("seed {seed}, stopped after {stop}, start after {again:?}");
         let bench = filled(seed);
         bench.fs.stop_after(Some(stop));
-        whole += bench.log.run_compaction(NOW);
+        bench.log.run_compaction(NOW);
+        let has_crashed = bench.fs.is_stopped();
         let Bench { fs, log } = bench;
         drop(log);
         lose(&fs);
@@ -170,18 +183,19 @@ fn interrupted(seeds: u64, again: Option<u32>, lose: impl Fn(&ModelFs)) -> usize
         assert_eq!(log.run_compaction(NOW), 0);
         let appended = partition.append(batch(None, b"z", 60), AppendOptions::client(NOW)).unwrap();
         assert_eq!(appended.base_offset, before.last().unwrap().0 + 1, "{place}");
+        crashes_checked += usize::from(has_crashed);
     }
-    whole
+    assert!(crashes_checked > 0, "no interrupted pass was checked");
 }
 
 #[test]
 fn killed_pass_leaves_the_old_or_the_new_segments() {
-    assert!(interrupted(1, None, ModelFs::kill) > 0, "all steps were reached");
+    interrupted(1, None, ModelFs::kill);
 }
 
 #[test]
 fn power_loss_during_a_pass_leaves_the_old_or_the_new_segments() {
-    assert!(interrupted(8, None, |fs| fs.lose_power(Loss::Some)) > 0);
+    interrupted(8, None, |fs| fs.lose_power(Loss::Some));
 }
 
 #[test]
@@ -206,6 +220,7 @@ fn compaction_point_is_durable_before_any_gap() {
         for later in [0, 100_000] {
             bench.log.run_compaction(NOW + later);
         }
+        assert_eq!(bench.fs.faults_fired(), 2, "seed {seed}");
         let bench = bench.lose_power(Loss::Some);
         let fault = bench.partition().fault().map(|fault| fault.to_string());
         assert_eq!(fault, None, "seed {seed}");
@@ -237,6 +252,9 @@ fn disk_errors_during_a_pass_lose_nothing_and_appends_continue() {
             _ => bench.fs.fail_write_after(Some(fault / 4)),
         }
         bench.log.run_compaction(NOW);
+        // A new segment needs more than four blocks. The larger limits may hold the whole pass.
+        let may_fit = fault % 4 == 0 && fault / 4 > 4;
+        assert!(bench.fs.faults_fired() > 0 || may_fit, "fault {fault} did not fire");
         bench.fs.leave_space(None);
         bench.fs.fail_syncs(0);
         bench.fs.fail_dir_syncs(0);

@@ -107,7 +107,7 @@ fn forward_move_requires_allow_skip() {
     assert_eq!(edit(at(501), true).unwrap()["resume_scn"], json!(501));
     assert!(edit(at(500), false).is_ok());
     let by_address = json!({"resume_rs_id": "0x00002a.00001f41.0010"});
-    assert!(edit(by_address.clone(), false).is_err());
+    assert!(edit(by_address.clone(), false).unwrap_err().contains("after the current resume"));
     assert!(edit(by_address, true).is_ok());
 }
 
@@ -182,8 +182,16 @@ fn an_edit_applies_to_every_thread() {
     assert_eq!((&block["1"]["resume_scn"], &block["2"]["resume_scn"]), (&json!(250), &json!(250)));
     assert_eq!(block["1"]["commit_scn"], json!(490));
     // Thread 1 moves forward, and thread 2 does not.
-    assert!(of(edited(stored_of_two(), at(600)), false).is_err());
-    assert!(of(edited(stored_of_two(), json!({"threads": null})), true).is_err());
+    assert!(
+        of(edited(stored_of_two(), at(600)), false)
+            .unwrap_err()
+            .contains("after the current resume")
+    );
+    assert!(
+        of(edited(stored_of_two(), json!({"threads": null})), true)
+            .unwrap_err()
+            .contains("threads field was removed")
+    );
 }
 
 #[test]
@@ -199,7 +207,7 @@ fn without_a_readable_offset_the_edit_is_checked_against_the_database() {
         let other = edited(wanted.clone(), json!({"dbid": 6}));
         assert!(asked(current.as_ref(), &other, false).is_err());
         let gone = edited(wanted.clone(), json!({"resume_scn": 100}));
-        assert!(asked(current.as_ref(), &gone, false).is_err());
+        assert!(asked(current.as_ref(), &gone, false).unwrap_err().contains("no longer available"));
     }
 }
 

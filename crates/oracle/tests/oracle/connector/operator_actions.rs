@@ -106,7 +106,7 @@ async fn listed_log_that_cannot_be_opened_counts_as_missing() {
         let refusal = desk.set(7, 1, json!({})).await.unwrap_err();
         assert_eq!(refusal.code, "OFFSET_CHANGE_REFUSED");
         assert!(refusal.what.ends_with(&format!("SCN {}", desk.logs[5].first)), "{refusal}");
-        desk.set(7, 4, json!({})).await.unwrap_err();
+        assert_eq!(desk.set(7, 4, json!({})).await.unwrap_err().code, "OFFSET_CHANGE_REFUSED");
         desk.set(7, 5, json!({})).await.unwrap();
     }
 }

@@ -371,6 +371,15 @@ fn history() -> impl Strategy<Value = History> {
     prop::collection::vec(prop::collection::vec(step(), 0..6), 0..6)
 }
 
+/// Counts the inserts, deletes and key changes of these tables. Each produces at least one record.
+fn row_changes(history: &History, tables: &[u32]) -> usize {
+    let is_counted = |step: &&Step| match step {
+        Step::Insert(table) | Step::Delete(table) | Step::Rekey(table) => tables.contains(table),
+        Step::Truncate | Step::Widen(..) => false,
+    };
+    history.iter().flatten().filter(is_counted).count()
+}
+
 fn commit_lsn(n: usize) -> u64 {
     100 + 10 * u64::try_from(n).unwrap()
 }
@@ -447,6 +456,8 @@ proptest! {
         let mut first = engine_of(&routing, &begin, Vec::new());
         let whole = records(run(&mut first, &messages).unwrap());
         let events: Vec<&SourceRecord> = whole.iter().filter(|record| record.hw.is_some()).collect();
+        // The snapshot may cover the changes of `t2`.
+        prop_assert!(events.len() >= row_changes(&history, &[1]));
         let mut descriptions: Vec<TableDescription> = Vec::new();
         let (mut least, mut from) = (0, begin);
         for (read, acknowledged) in crashes {
@@ -507,6 +518,7 @@ proptest! {
             .filter_map(|record| record.hw.as_ref())
             .map(|hw| (hw.position.clone(), hw.index, hw.part))
             .collect();
+        prop_assert!(places.len() >= row_changes(&history, &[1, 2]), "{:?}", places);
         prop_assert!(places.windows(2).all(|pair| pair[0] < pair[1]), "{:?}", places);
     }
 }
