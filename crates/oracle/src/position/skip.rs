@@ -224,8 +224,14 @@ mod tests {
         assert_eq!(check(commit(5, 100, Some(30)), by_scn), Ok(Skip::Nothing));
         let by_address = ResumePoint { address: commit(0, 0, Some(30)).at.address, ..by_scn };
         assert_eq!(check(commit(5, 99, Some(30)), by_address), Ok(Skip::Nothing));
-        assert!(check(commit(5, 101, Some(29)), by_address).is_err());
-        assert!(check(commit(5, 99, None), by_address).is_err());
+        assert_eq!(
+            check(commit(5, 101, Some(29)), by_address).unwrap_err().code,
+            Code::CommitBelowFloor
+        );
+        assert_eq!(
+            check(commit(5, 99, None), by_address).unwrap_err().code,
+            Code::CommitBelowFloor
+        );
     }
 
     #[test]
@@ -236,7 +242,7 @@ mod tests {
         let rule = |commit| rule(&commit, 3, &lane, Some(Scn(150)), resumed);
         assert_eq!(rule(commit(4, 90, Some(19))), Ok(Skip::Whole));
         assert_eq!(rule(commit(5, 100, Some(20))), Ok(Skip::Nothing));
-        assert!(rule(commit(6, 199, Some(21))).is_err());
+        assert_eq!(rule(commit(6, 199, Some(21))).unwrap_err().code, Code::CommitBelowFloor);
     }
 
     #[test]

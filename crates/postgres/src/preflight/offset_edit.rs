@@ -248,17 +248,27 @@ mod tests {
 
     #[test]
     fn nothing_but_lsn_can_be_set() {
-        for wanted in [
-            r#"{"lsn":"0/600","commit_lsn":"0/700","event_index":1}"#,
-            r#"{"lsn":"0/580","commit_lsn":"0/700","event_index":3}"#,
-            r#"{"lsn":"0/600","state":"snapshot"}"#,
-            r#"{"lsn":"0/600","snapshot":"{}","state":"intent"}"#,
-            r#"{"lsn":"0/600","snapshot":"{\"public.b\":{\"done\":true}}"}"#,
-            r#"{"lsn":"0/600","system_id":"8"}"#,
-            r#"{"lsn":"0/600","publication":"{\"\":\"9:1\"}"}"#,
-            r#"{"lsn":1}"#,
+        for (wanted, reason) in [
+            (
+                r#"{"lsn":"0/600","commit_lsn":"0/700","event_index":1}"#,
+                "event_index cannot be set",
+            ),
+            (
+                r#"{"lsn":"0/580","commit_lsn":"0/700","event_index":3}"#,
+                "event_index cannot be set",
+            ),
+            (r#"{"lsn":"0/600","state":"snapshot"}"#, "state can only be streaming"),
+            (r#"{"lsn":"0/600","snapshot":"{}","state":"intent"}"#, "state can only be streaming"),
+            (
+                r#"{"lsn":"0/600","snapshot":"{\"public.b\":{\"done\":true}}"}"#,
+                "snapshot cannot be set",
+            ),
+            (r#"{"lsn":"0/600","system_id":"8"}"#, "belongs to server 8"),
+            (r#"{"lsn":"0/600","publication":"{\"\":\"9:1\"}"}"#, "removed but not set"),
+            (r#"{"lsn":1}"#, "the confirmed position"),
         ] {
-            assert!(edit(wanted, true).is_err(), "{wanted}");
+            let error = edit(wanted, true).unwrap_err();
+            assert!(error.contains(reason), "{wanted}: {error}");
         }
     }
 

@@ -205,7 +205,7 @@ fn without_a_readable_offset_the_edit_is_checked_against_the_database() {
     for current in [None, Some(json!({"v": 2}))] {
         assert!(asked(current.as_ref(), &wanted, false).is_ok());
         let other = edited(wanted.clone(), json!({"dbid": 6}));
-        assert!(asked(current.as_ref(), &other, false).is_err());
+        assert!(asked(current.as_ref(), &other, false).unwrap_err().contains("belongs to DBID 6"));
         let gone = edited(wanted.clone(), json!({"resume_scn": 100}));
         assert!(asked(current.as_ref(), &gone, false).unwrap_err().contains("no longer available"));
     }
