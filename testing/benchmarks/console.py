@@ -36,7 +36,7 @@ from typing import Any
 from testing.benchmarks import measure
 from testing.benchmarks.contenders import PATIENCE, Highwater, acknowledged_records
 from testing.benchmarks.rows import CREATE, PER_TRANSACTION, load
-from testing.benchmarks.verdict import main, report, say
+from testing.benchmarks.verdict import main, report, rounded, say
 from testing.e2e.console import browser
 from testing.e2e.console.instance import Instance
 from testing.support import processes
@@ -84,7 +84,7 @@ def record(chromium: Any, server: Instance, path: str) -> Refresh:
         if len({it.url for it in seen}) != 1:
             raise RuntimeError(f"{path} does not repeat one request")
         headers = {name: value for name, value in seen[0].all_headers().items() if name != "host"}
-        return Refresh(seen[0].url.removeprefix(server.url), headers, round(page.evaluate(PAUSE_SECONDS), 1))
+        return Refresh(seen[0].url.removeprefix(server.url), headers, page.evaluate(PAUSE_SECONDS))
 
 
 @contextmanager
@@ -149,15 +149,15 @@ class Bench:
             with browser.launched() as chromium:
                 refreshes = [it for path, count in CONSOLES.items() for it in [record(chromium, server, path)] * count]
             idle, busy = cpu_percent(server, []), cpu_percent(server, refreshes)
-        say(f"{len(refreshes)} consoles, each every {refreshes[0].pause} s: {busy:.2f} % of the CPU, {idle:.2f} % idle")
+        say(f"{len(refreshes)} consoles, every {refreshes[0].pause:.1f} s: {busy:.2f} % of the CPU, {idle:.2f} % idle")
         pairs = [self.pair(number, refreshes) for number in range(self.pairs)]
         ratios = [watched / alone for alone, watched in pairs]
         figures |= {
-            "rate_ratio": round(median(ratios), 3),
-            "rate_ratio_range": [round(min(ratios), 3), round(max(ratios), 3)],
-            "rows_per_s": round(median(alone for alone, _ in pairs)),
-            "rows_per_s_with_consoles": round(median(watched for _, watched in pairs)),
-            "console_cpu_percent": round(busy - idle, 2),
+            "rate_ratio": median(ratios),
+            "rate_ratio_range": [min(ratios), max(ratios)],
+            "rows_per_s": median(alone for alone, _ in pairs),
+            "rows_per_s_with_consoles": median(watched for _, watched in pairs),
+            "console_cpu_percent": busy - idle,
             "cores": len(os.sched_getaffinity(0)),
             "rows": self.rows,
             "pairs": self.pairs,
@@ -192,7 +192,7 @@ class Bench:
 
             wait_until("the connectors have started", have_started, PATIENCE, every=0.5)
             times, responses = zip(*(self.load_ms(chromium, server) for _ in range(LOADS)), strict=True)
-            say(f"The overview loads in {times} ms")
+            say(f"The overview loads in {rounded(times)} ms")
             refreshes = [record(chromium, server, "/console/")] * sum(CONSOLES.values())
             cost = cpu_percent(server, refreshes) - cpu_percent(server, [])
         return {
@@ -200,10 +200,10 @@ class Bench:
             "overview_ms": median(times),
             "overview_ms_range": [min(times), max(times)],
             "overview_response_ms": median(responses),
-            "large_overviews_cpu_percent": round(cost, 2),
+            "large_overviews_cpu_percent": cost,
         }
 
-    def load_ms(self, chromium: Any, server: Instance) -> tuple[int, int]:
+    def load_ms(self, chromium: Any, server: Instance) -> tuple[float, float]:
         """Returns the time of one load, and the part of it that the browser waited for the page."""
         with chromium.new_context() as context:
             context.add_init_script(NOTE_FIRST_FULL_FRAME)
@@ -212,7 +212,7 @@ class Bench:
             rows, whole, response = page.evaluate("drawn")
         if rows != self.connectors:
             raise RuntimeError(f"the overview has {rows} steps, not {self.connectors}")
-        return round(whole), round(response)
+        return whole, response
 
     def load(self) -> None:
         """Creates a slot for each drain, and then the backlog."""

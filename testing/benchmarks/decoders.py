@@ -80,6 +80,6 @@ def race(both):
                 if number >= WARM:
                     took[question][each.name].append(nanoseconds)
     return {
-        question: {name: round(statistics.median(rounds)) for name, rounds in names.items()}
+        question: {name: statistics.median(rounds) for name, rounds in names.items()}
         for question, names in took.items()
     }

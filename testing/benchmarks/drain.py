@@ -138,22 +138,22 @@ def figures(drains):
     """What is judged, and the medians of each contender."""
     middle = {
         name: {
-            "rows_per_s": round(median(each, "rate")),
-            "cpu_us": round(median(each, "cpu_us"), 2),
-            "walsender_cpu_us": round(median(each, "sender_us"), 2),
-            "peak_mb": round(median(each, "peak_mb"), 1),
+            "rows_per_s": median(each, "rate"),
+            "cpu_us": median(each, "cpu_us"),
+            "walsender_cpu_us": median(each, "sender_us"),
+            "peak_mb": median(each, "peak_mb"),
         }
         for name, each in drains.items()
     }
     ours, plain, debezium = (middle[name] for name in ("highwater", "pg_recvlogical", "debezium"))
     judged = {
-        "rate_of_pg_recvlogical": round(ours["rows_per_s"] / plain["rows_per_s"], 3),
-        "cpu_of_pg_recvlogical": round(ours["cpu_us"] / plain["cpu_us"], 3),
-        "rate_of_debezium": round(ours["rows_per_s"] / debezium["rows_per_s"], 2),
+        "rate_of_pg_recvlogical": ours["rows_per_s"] / plain["rows_per_s"],
+        "cpu_of_pg_recvlogical": ours["cpu_us"] / plain["cpu_us"],
+        "rate_of_debezium": ours["rows_per_s"] / debezium["rows_per_s"],
         "peak_mb": ours["peak_mb"],
     }
     if avro := middle.get("highwater_avro"):
-        judged["avro_cpu_of_debezium"] = round(avro["cpu_us"] / middle["debezium_avro"]["cpu_us"], 3)
+        judged["avro_cpu_of_debezium"] = avro["cpu_us"] / middle["debezium_avro"]["cpu_us"]
         judged["avro_peak_mb"] = avro["peak_mb"]
     return judged | middle
 

@@ -59,7 +59,7 @@ def measure(snapshot: Snapshot, rows: int, runs: int, truth: Digest) -> dict[str
         captured.append(snapshot.rate(f"snapshot_{run}", rows, truth if run == runs - 1 else None))
     ours, psql = statistics.median(captured), statistics.median(copied)
     return {
-        "snapshot_rate_of_psql": round(ours / psql, 3),
-        "snapshot_rows_per_s": round(ours),
-        "psql_rows_per_s": round(psql),
+        "snapshot_rate_of_psql": ours / psql,
+        "snapshot_rows_per_s": ours,
+        "psql_rows_per_s": psql,
     }

@@ -153,12 +153,12 @@ def measure(folder: str, binary: str, runs: int) -> dict[str, float]:
     finally:
         postgres.stop()
     figures = {
-        f"{name}_{figure}_ms": round(statistics.median(values), 2)
+        f"{name}_{figure}_ms": statistics.median(values)
         for name, pairs in seen.items()
         for figure, values in zip(("median", "p99"), zip(*pairs, strict=True), strict=True)
     }
     return figures | {
-        "cpu_us_per_commit": round(statistics.median(costs)),
-        "median_latency_of_debezium": round(figures["highwater_median_ms"] / figures["debezium_median_ms"], 3),
-        "p99_latency_of_debezium": round(figures["highwater_p99_ms"] / figures["debezium_p99_ms"], 3),
+        "cpu_us_per_commit": statistics.median(costs),
+        "median_latency_of_debezium": figures["highwater_median_ms"] / figures["debezium_median_ms"],
+        "p99_latency_of_debezium": figures["highwater_p99_ms"] / figures["debezium_p99_ms"],
     }

@@ -100,10 +100,8 @@ class Bench:
         self.at_rest()
         for part in CHOSEN:
             getattr(self, part)()
-        rounded = lambda figure: round(figure, 3) if isinstance(figure, float) else figure
-        figures = {name: rounded(figure) for name, figure in self.figures.items()}
-        targets = {name: target for name, target in TARGETS.items() if CHOSEN is PARTS or name in figures}
-        return report("log", figures | {"scale": SCALE, "runs": RUNS}, targets)
+        targets = {name: target for name, target in TARGETS.items() if CHOSEN is PARTS or name in self.figures}
+        return report("log", self.figures | {"scale": SCALE, "runs": RUNS}, targets)
 
     def stop(self):
         """Ends what still runs."""

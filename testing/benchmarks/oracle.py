@@ -23,7 +23,7 @@ import subprocess
 from testing.benchmarks import decoders
 from testing.benchmarks import measure
 from testing.benchmarks import mined
-from testing.benchmarks.verdict import main, report, say
+from testing.benchmarks.verdict import main, report, rounded, say
 from testing.support.cargo import built
 
 TARGETS = {
@@ -67,7 +67,7 @@ class Bench:
         self.binary = build()
         figures = self.decoding() | self.ordinary() | self.one_large() | self.restarts()
         debezium_us = figures["decoding_ns"]["debezium"] / 1000
-        figures["change_cpu_of_debezium_decoding"] = round(figures["change_cpu_us"] / debezium_us, 3)
+        figures["change_cpu_of_debezium_decoding"] = figures["change_cpu_us"] / debezium_us
         return report("oracle", figures | {"runs": self.runs}, TARGETS)
 
     def decoding(self):
@@ -80,12 +80,12 @@ class Bench:
         say(f"Both make the same values of {decoders.compare(*both)} statements")
         took = decoders.race(both)
         for question, nanoseconds in took.items():
-            say(f"{question:7} {nanoseconds} ns a statement")
+            say(f"{question:7} {rounded(nanoseconds)} ns a statement")
         self.stop()
         times = {question: each["debezium"] / each["highwater"] for question, each in took.items()}
         return {
-            "decoding_of_debezium": round(times["values"], 2),
-            "parsing_of_debezium": round(times["parse"], 2),
+            "decoding_of_debezium": times["values"],
+            "parsing_of_debezium": times["parse"],
             "decoding_ns": took["values"],
             "parsing_ns": took["parse"],
         }
@@ -103,8 +103,8 @@ class Bench:
             say(f"run {run + 1}: {whole[-1]:.2f} us of CPU a change, {reading[-1]:.2f} of them for reading the file")
         costs = [all_of_it - file for all_of_it, file in zip(whole, reading)]
         return {
-            "change_cpu_us": round(statistics.median(costs), 2),
-            "reading_cpu_us": round(statistics.median(reading), 2),
+            "change_cpu_us": statistics.median(costs),
+            "reading_cpu_us": statistics.median(reading),
             "changes": changes,
         }
 
@@ -116,7 +116,7 @@ class Bench:
             peak = measure.peak_mb(mining.pid)
         say(f"one transaction of {changes} changes: at most {peak:.1f} MB")
         shutil.rmtree(history)
-        return {"large_transaction_peak_mb": round(peak, 1), "large_transaction": changes}
+        return {"large_transaction_peak_mb": peak, "large_transaction": changes}
 
     def restarts(self):
         """From the start of a server that was killed until it has read again what its open transactions need."""
@@ -129,8 +129,8 @@ class Bench:
                 seconds, answers = took[-1]
                 say(f"run {run + 1}: {OPEN} open transactions are back after {seconds:.2f} s, the server after {answers:.2f}")
         seconds, answers = (statistics.median(each) for each in zip(*took))
-        figures = {"restart_s": round(seconds, 3), "server_start_s": round(answers, 3), "open_transactions": OPEN}
-        return figures | {"restart_of_server_start": round(seconds / answers, 2)}
+        figures = {"restart_s": seconds, "server_start_s": answers, "open_transactions": OPEN}
+        return figures | {"restart_of_server_start": seconds / answers}
 
     def history(self, shape, number):
         """Writes a history; its folder, and how many changes it commits."""

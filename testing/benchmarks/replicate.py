@@ -162,7 +162,7 @@ class Bench:
             "changes_cpu_us": [run.changes_cpu_us for run in ours],
             "peak_mb": [run.peak_mb for run in ours],
         }
-        figures = {name: round(statistics.median(values), 3) for name, values in series.items()}
+        figures = {name: statistics.median(values) for name, values in series.items()}
         return int(report("replicate", {"rows": self.rows, **figures}, TARGETS))
 
     def stop(self) -> None:

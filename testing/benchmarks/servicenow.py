@@ -100,7 +100,7 @@ class Bench:
         time.sleep(IDLE)
         first, *others = self.instance.steer("journal")[before:]
         hours = (others[-1]["at_ms"] - first["at_ms"]) / 3_600_000
-        return round(len(others) / hours), round(sum(entry["bytes"] for entry in others) / hours)
+        return len(others) / hours, sum(entry["bytes"] for entry in others) / hours
 
     def rows_a_second(self, permits, page, pages):
         """Of eight tables in one task, start and probes included."""
@@ -108,7 +108,7 @@ class Bench:
         for table in TABLES:
             self.fill(table, page * pages)
         keys = {"snow.http.max.concurrent.requests": str(permits), "snow.source.batch.size": str(page)}
-        return round(len(TABLES) * page * pages / self.read(TABLES, page * pages, keys)[1])
+        return len(TABLES) * page * pages / self.read(TABLES, page * pages, keys)[1]
 
     def writes_a_second(self, partitions, updates, keys):
         """Of so many updates to each of 400 rows, which must take effect in order."""
@@ -126,7 +126,7 @@ class Bench:
         if len(rows) != len(lines) or any(row["state"] != row["sys_mod_count"] for row in rows):
             raise RuntimeError("updates were lost or out of order")
         times = [entry["at_ms"] for entry in journal if not entry["line"].startswith("GET")]
-        return round(len(lines) / ((times[-1] - times[0]) / 1000 + LATENCY))
+        return len(lines) / ((times[-1] - times[0]) / 1000 + LATENCY)
 
     def costs(self):
         """Requests, bytes and memory of the source."""
@@ -138,17 +138,17 @@ class Bench:
         return {
             "backfill_requests": requests,
             "derived_oso_backfill_requests": 2 * ROWS // PAGE,
-            "backfill_requests_of_theory": round(requests / (ROWS / PAGE), 3),
-            "hidden_backfill_requests_of_theory": round(hidden_requests / (ROWS / PAGE), 3),
-            "backfill_mb": round(size / 1e6),
-            "backfill_bytes_of_theory": round(size / (ROWS * row_bytes), 3),
-            "row_cpu_us": round(cpu_us, 1),
-            "peak_mb": round(peak_mb),
-            "peak_mb_of_small_table": round(peak_mb / small_mb, 2),
+            "backfill_requests_of_theory": requests / (ROWS / PAGE),
+            "hidden_backfill_requests_of_theory": hidden_requests / (ROWS / PAGE),
+            "backfill_mb": size / 1e6,
+            "backfill_bytes_of_theory": size / (ROWS * row_bytes),
+            "row_cpu_us": cpu_us,
+            "peak_mb": peak_mb,
+            "peak_mb_of_small_table": peak_mb / small_mb,
             "idle_requests_an_hour": idle_requests,
             "idle_bytes_an_hour": idle_bytes,
             "derived_oso_idle_requests_an_hour": 3600 // POLL,
-            "derived_oso_idle_bytes_an_hour": round(3600 / POLL * 2 * PER_SECOND * row_bytes),
+            "derived_oso_idle_bytes_an_hour": 3600 / POLL * 2 * PER_SECOND * row_bytes,
         }
 
     def speeds(self):
@@ -160,12 +160,12 @@ class Bench:
             "rows_a_second": self.rows_a_second(PERMITS, PAGE, 10),
             "derived_confluent_v2_rows_a_second": PAGE // 2,
             "small_pages_rows_a_second": together,
-            "rows_a_second_of_one_permit": round(together / alone, 2),
+            "rows_a_second_of_one_permit": together / alone,
             "partition_writes_a_second": by_partition,
-            "partition_writes_of_ceiling": round(by_partition / (PERMITS / LATENCY), 2),
+            "partition_writes_of_ceiling": by_partition / (PERMITS / LATENCY),
             "one_partition_key_writes_a_second": self.writes_a_second(1, 5, by_key),
             "one_partition_batch_writes_a_second": self.writes_a_second(1, 50, by_key | {"snow.sink.batch.size": "20"}),
-            "derived_oso_one_partition_writes_a_second": round(1 / LATENCY),
+            "derived_oso_one_partition_writes_a_second": 1 / LATENCY,
         }
 
     def run(self):

@@ -157,9 +157,9 @@ class Bench:
         middle = {name: medians(each) for name, each in runs.items()}
         ours = middle["highwater"]
         judged = {
-            f"rate_of_{it}": round(ours["rows_per_s"] / middle[it]["rows_per_s"], 2) for it in ("debezium", "psql")
+            f"rate_of_{it}": ours["rows_per_s"] / middle[it]["rows_per_s"] for it in ("debezium", "psql")
         }
-        sizes = {"peak_mb": max(round(run.peak_mb) for run in runs["highwater"]), "rows": self.rows, "runs": self.runs}
+        sizes = {"peak_mb": max(run.peak_mb for run in runs["highwater"]), "rows": self.rows, "runs": self.runs}
         return int(report("sink", judged | sizes | middle, TARGETS))
 
     def fill(self) -> None:
@@ -256,10 +256,8 @@ class Bench:
 
 def medians(runs: list[Run]) -> dict[str, float]:
     """Returns the median of each figure that was measured."""
-    digits = {"rows_per_s": None, "inserts_per_s": None, "updates_per_s": None, "cpu_us": 1, "peak_mb": None}
-    middle = {
-        name: round(statistics.median(getattr(run, name) for run in runs), places) for name, places in digits.items()
-    }
+    names = ("rows_per_s", "inserts_per_s", "updates_per_s", "cpu_us", "peak_mb")
+    middle = {name: statistics.median(getattr(run, name) for run in runs) for name in names}
     return {name: figure for name, figure in middle.items() if figure}
 
 

@@ -30,7 +30,7 @@ if __name__ == "__main__":
 
 from testing.benchmarks import measure
 from testing.benchmarks.contenders import acknowledged_records
-from testing.benchmarks.verdict import main, report, say
+from testing.benchmarks.verdict import main, report, rounded, say
 from testing.e2e.sqlserver.sqlserver_pipeline import Connector
 from testing.peers.debezium.sqlserver.sqlserver_referee import ENGINE, classpath
 from testing.support import processes
@@ -83,7 +83,7 @@ class Bench:
         for run, (debezium, highwater) in enumerate(pairs, 1):
             theirs.append(self.drain_debezium(debezium))
             ours.append(self.drain_highwater(highwater))
-            say(f"run {run}: Debezium {theirs[-1]}, Highwater {ours[-1]}")
+            say(f"run {run}: Debezium {rounded(theirs[-1])}, Highwater {rounded(ours[-1])}")
         say(f"Loading one transaction of {self.rows} rows")
         connector = self.start_highwater("large")
         self.session.run("BEGIN TRAN")
@@ -94,7 +94,7 @@ class Bench:
             {name: statistics.median(it[name] for it in runs) for name in runs[0]} for runs in (theirs, ours)
         )
         figures = {
-            "cpu_of_debezium": round(second["cpu_us"] / first["cpu_us"], 3),
+            "cpu_of_debezium": second["cpu_us"] / first["cpu_us"],
             "peak_mb": second["peak_mb"],
             "large_peak_mb": large["peak_mb"],
             "rows": self.rows,
@@ -150,7 +150,7 @@ class Bench:
         if child.returncode != 0:
             raise RuntimeError(f"Debezium failed:\n{processes.tail_of(self.folder / 'debezium.log')}")
         total, compiling = ((last[at] - start[at]) / self.rows for at in (0, 1))
-        return {"cpu_us": round(total - compiling, 2), "compiler_us": round(compiling, 2), "peak_mb": round(last[2])}
+        return {"cpu_us": total - compiling, "compiler_us": compiling, "peak_mb": last[2]}
 
     def start_highwater(self, name: str) -> Connector:
         """Starts a server, and stops its connector once that has stored its position."""
@@ -178,7 +178,7 @@ class Bench:
         if not len(keys) == len(set(keys)) == self.rows:
             raise RuntimeError(f"Highwater delivered {len(keys)} records with {len(set(keys))} keys")
         server.stop()
-        return {"cpu_us": round(cpu_us, 2), "peak_mb": round(peak, 1)}
+        return {"cpu_us": cpu_us, "peak_mb": peak}
 
     def stop(self) -> None:
         """Ends every process."""

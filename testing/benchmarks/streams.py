@@ -130,8 +130,8 @@ class Bench:
         has_target = any(target[:3] == case for target in TARGETS.values())
         runs = [self.case(*case) for _ in range(int(os.environ.get("HW_RUNS", "3")) if has_target else 1)]
         found = {name: statistics.median(run[name] for run in runs) for name in runs[0]}
-        found = {name: round(value, 2 if value < 100 else None) for name, value in found.items()}
-        verdict.say("".join(f"{cell:>12}" for cell in [*case, *(found.get(name, "") for name in COLUMNS)]))
+        cells = verdict.rounded([*case, *(found.get(name, "") for name in COLUMNS)])
+        verdict.say("".join(f"{cell:>12}" for cell in cells))
         return found
 
     def run(self):

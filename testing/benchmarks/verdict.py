@@ -1,6 +1,7 @@
 """How a bench runs, and what it says in the end."""
 
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -19,13 +20,32 @@ def say(text):
     print(text, flush=True)
 
 
+def rounded(figures):
+    """Rounds a figure, or a collection of figures, for display: to four significant digits or a whole number."""
+    if isinstance(figures, dict):
+        return {name: rounded(figure) for name, figure in figures.items()}
+    if isinstance(figures, (list, tuple)):
+        return [rounded(figure) for figure in figures]
+    if isinstance(figures, float) and math.isfinite(figures):
+        return round(figures) if abs(figures) >= 1000 else float(f"{figures:.4g}")
+    return figures
+
+
 def report(name, figures, targets):
-    """Prints the verdict over the targets, {figure: (relation, number)}; returns the exit code."""
+    """Prints the verdict over the targets, {figure: (relation, number)}; returns the exit code.
+
+    The figures must not be rounded, because rounding can turn a miss into a pass.
+    """
     met = {figure: RELATIONS[relation](figures[figure], number) for figure, (relation, number) in targets.items()}
     texts = {figure: f"{relation} {number}" for figure, (relation, number) in targets.items()}
+    shown = rounded(figures)
+    for figure, (relation, number) in targets.items():
+        # Show all digits if the rounded figure would contradict the verdict.
+        if RELATIONS[relation](shown[figure], number) != met[figure]:
+            shown[figure] = figures[figure]
     for figure, good in met.items():
-        say(f"{'met' if good else 'MISSED'}: {figure} is {figures[figure]}, to be {texts[figure]}")
-    line = {"bench": name, "figures": figures, "targets": texts, "met": all(met.values())}
+        say(f"{'met' if good else 'MISSED'}: {figure} is {shown[figure]}, to be {texts[figure]}")
+    line = {"bench": name, "figures": shown, "targets": texts, "met": all(met.values())}
     say(json.dumps(line, separators=(",", ":")))
     return 0 if line["met"] else 1
 

@@ -93,7 +93,7 @@ class Bench:
                 after = moving.seconds(kind, self.folder, self.kafka, self.number)
                 say(f"run {run + 1}, {kind.name:9} lines move again {after:.2f} s after kill -9")
                 took.setdefault(kind.name, []).append(after)
-        return {f"moved_after_kill_s_{name}": round(statistics.median(each), 2) for name, each in took.items()}
+        return {f"moved_after_kill_s_{name}": statistics.median(each) for name, each in took.items()}
 
     def copy(self, kind, once, file, truth):
         """One run."""
@@ -171,11 +171,11 @@ def figures(copies):
     median = lambda key, field: statistics.median(getattr(each, field) for each in copies[key])
     middle = {
         f"{name} {mode}": {
-            "records_per_s": round(median((name, mode), "rate")),
-            "cpu_s_per_million": round(median((name, mode), "worker_us"), 3),
-            "broker_cpu_s_per_million": round(median((name, mode), "broker_us"), 3),
-            "peak_mb": round(median((name, mode), "peak_mb"), 1),
-            "first_record_s": round(median((name, mode), "first_s"), 3),
+            "records_per_s": median((name, mode), "rate"),
+            "cpu_s_per_million": median((name, mode), "worker_us"),
+            "broker_cpu_s_per_million": median((name, mode), "broker_us"),
+            "peak_mb": median((name, mode), "peak_mb"),
+            "first_record_s": median((name, mode), "first_s"),
         }
         for name, mode in copies
     }
@@ -183,14 +183,13 @@ def figures(copies):
     judged = {}
     for mode in MODES:
         cpu = lambda name: of("cpu_s_per_million", name, mode)
-        judged[f"rate_per_cpu_s_of_connect_{mode}"] = round(cpu("connect") / cpu("highwater"), 2)
-        judged[f"rate_of_connect_{mode}"] = round(
-            of("records_per_s", "highwater", mode) / of("records_per_s", "connect", mode), 2
-        )
+        judged[f"rate_per_cpu_s_of_connect_{mode}"] = cpu("connect") / cpu("highwater")
+        rate = of("records_per_s", "highwater", mode)
+        judged[f"rate_of_connect_{mode}"] = rate / of("records_per_s", "connect", mode)
     memory = [of("peak_mb", "highwater", mode) / of("peak_mb", "connect", mode) for mode in MODES]
-    judged["memory_of_connect"] = round(max(memory), 3)
+    judged["memory_of_connect"] = max(memory)
     rates = [of("records_per_s", "highwater", mode) for mode in ("exactly_once", "at_least_once")]
-    judged["exactly_once_of_at_least_once"] = round(rates[0] / rates[1], 3)
+    judged["exactly_once_of_at_least_once"] = rates[0] / rates[1]
     return judged | {"records": RECORDS, "runs": RUNS} | middle
 
 

@@ -28,7 +28,7 @@ from pathlib import Path
 from testing.benchmarks import measure
 from testing.benchmarks.rows import CREATE, PER_TRANSACTION
 from testing.benchmarks.sink import JAVA, TIMEOUT
-from testing.benchmarks.verdict import main, report, say
+from testing.benchmarks.verdict import main, report, rounded, say
 from testing.demos.replicate.engines import PostgresEngine
 from testing.peers.debezium.case import JSON
 from testing.peers.debezium.jdbc.jdbc_worker import JdbcWorker, failure
@@ -121,8 +121,7 @@ class Bench:
             "peak_mb": max(cost.peak_mb for name, cost in costs.items() if name != "apache"),
             "largest_table_rows": self.sizes["uuids"],
         }
-        figures = {name: round(figure, 2) for name, figure in judged.items()}
-        return int(report("iceberg", figures | {name: vars(cost) for name, cost in costs.items()}, TARGETS))
+        return int(report("iceberg", judged | {name: vars(cost) for name, cost in costs.items()}, TARGETS))
 
     def compare_inserts(self) -> dict[str, Cost]:
         """Lets both sinks write the same rows in turn."""
@@ -235,8 +234,8 @@ class Bench:
             if (error := failure(worker, name)) or time.monotonic() > began + TIMEOUT:
                 raise RuntimeError(f"{name} did not finish: {error}")
         seconds, cpu = time.monotonic() - began, measure.cpu_us(pid) - cpu
-        cost = Cost(round(rows / seconds), round(cpu / rows, 2), round(measure.peak_mb(pid)))
-        say(f"  {name}: {vars(cost)}")
+        cost = Cost(rows / seconds, cpu / rows, measure.peak_mb(pid))
+        say(f"  {name}: {rounded(vars(cost))}")
         return cost
 
     def scan(self, namespace: str, table: str) -> float:

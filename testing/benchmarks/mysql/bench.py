@@ -90,10 +90,10 @@ class Bench:
         self.compare(contenders, load)
         ours, debezium, plain = (medians[name] for name in ("highwater", "debezium", "mysqlbinlog"))
         figures = {
-            "rate_of_debezium": round(ours["rows_per_s"] / debezium["rows_per_s"], 2),
-            "cpu_of_debezium": round(ours["cpu_us"] / debezium["cpu_us"], 3),
-            "rate_of_mysqlbinlog": round(ours["rows_per_s"] / plain["rows_per_s"], 2),
-            "cpu_of_mysqlbinlog": round(ours["cpu_us"] / plain["cpu_us"], 3),
+            "rate_of_debezium": ours["rows_per_s"] / debezium["rows_per_s"],
+            "cpu_of_debezium": ours["cpu_us"] / debezium["cpu_us"],
+            "rate_of_mysqlbinlog": ours["rows_per_s"] / plain["rows_per_s"],
+            "cpu_of_mysqlbinlog": ours["cpu_us"] / plain["cpu_us"],
             "peak_mb": ours["peak_mb"],
             **self.drain_large(highwater),
             "rows": load.rows,
@@ -121,7 +121,7 @@ class Bench:
                 drains[each.name].append(each.drain(f"run_{run}", load))
                 say(f"run {run + 1}, {each.name:11} {drains[each.name][-1]}")
         return {
-            name: {field: round(statistics.median(asdict(it)[field] for it in each), 2) for field in asdict(each[0])}
+            name: {field: statistics.median(asdict(it)[field] for it in each) for field in asdict(each[0])}
             for name, each in drains.items()
         }
 
@@ -146,8 +146,8 @@ class Bench:
                 raise RuntimeError("MySQL did not compress the transaction; lower HW_TRANSACTIONS")
             drained = highwater.drain(f"large_{kind}", load)
             say(f"{kind:10} highwater {drained}")
-            figures[f"large_{kind}_peak_mb"] = round(drained.peak_mb, 1)
-            figures[f"large_{kind}_rows_per_s"] = round(drained.rows_per_s)
+            figures[f"large_{kind}_peak_mb"] = drained.peak_mb
+            figures[f"large_{kind}_rows_per_s"] = drained.rows_per_s
         return figures
 
     def is_compressed(self, load: Load) -> bool:
