@@ -9,6 +9,8 @@ COPY crates crates
 COPY testing testing
 # `highwater explain` embeds the error pages.
 COPY docs/reference docs/reference
+# The commit that the REST API reports.
+ARG HIGHWATER_COMMIT=unknown
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     cargo build --release --locked -p highwater
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes target/dist/highwater-VERSION-x86_64-linux.tar.gz with its checksum beside it. NO_BUILD=1 packs
-# the release binary that is there.
+# Makes target/dist/highwater-VERSION-ARCH-linux.tar.gz with its checksum beside it. ARCH is this machine's: x86_64 or
+# aarch64. NO_BUILD=1 packs the release binary that is there.
 #
 # `HIGHWATER_BUILT=FOLDER dist.sh [OUTPUT_FOLDER]` packs FOLDER/highwater instead, with the fastest compression,
 # by default into FOLDER/dist. The tests check the packaging this way, without touching a release in target/dist.
@@ -12,12 +12,13 @@ built=${HIGHWATER_BUILT:+$(realpath "$HIGHWATER_BUILT")}
 output=${1:+$(realpath -m "$1")}
 cd "$(dirname "$0")/.."
 
-version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml | head -1)
-name=highwater-$version-x86_64-linux
+version=$(packaging/version.sh)
+arch=$(uname -m)
+name=highwater-$version-$arch-linux
 target=${CARGO_TARGET_DIR:-target}
 dist=${output:-target/dist}
 binary=$target/release/highwater
-allowed='linux-vdso|ld-linux-x86-64|libc\.so|libm\.so|libgcc_s\.so'
+allowed='linux-vdso|ld-linux-|libc\.so|libm\.so|libgcc_s\.so'
 compress=(gzip -9n)
 
 if [ -n "$built" ]; then
@@ -61,4 +62,4 @@ tar --sort=name --mtime="@$when" --owner=0 --group=0 --numeric-owner -C "$dist" 
     "${compress[@]}" >"$dist/$name.tar.gz"
 (cd "$dist" && sha256sum "$name.tar.gz" >"$name.tar.gz.sha256")
 rm -rf "${dist:?}/$name"
-echo "$dist/$name.tar.gz, for Linux on x86-64 with glibc ${glibc#GLIBC_} or later"
+echo "$dist/$name.tar.gz, for Linux on $arch with glibc ${glibc#GLIBC_} or later"

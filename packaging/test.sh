@@ -12,7 +12,8 @@ if [ -n "${HIGHWATER_BUILT:-}" ]; then
     dist=$work/dist
     "$packaging/dist.sh" "$dist"
 fi
-archive=$(echo "$dist"/highwater-*-x86_64-linux.tar.gz)
+version=$("$packaging/version.sh")
+archive=$dist/highwater-$version-$(uname -m)-linux.tar.gz
 
 fail() {
     echo "dist: $1" >&2
@@ -27,7 +28,6 @@ for file in LICENSE README.md CHANGELOG.md bin/highwater etc/highwater.toml lib/
     share/bash-completion/completions/highwater; do
     [ -s "$file" ] || fail "$file is missing"
 done
-version=$(basename "$PWD" | cut -d- -f2)
 [ "$(env -i bin/highwater --version)" = "highwater $version" ] || fail "the version"
 
 # The example is valid as it is. Uncommenting all its defaults changes nothing, with or without a cluster.
