@@ -83,7 +83,8 @@ class Sqlite(unittest.TestCase):
     def test_no_checkpoint_is_saved_of_a_transaction_that_was_rolled_back(self):
         store, scope = SqliteStore(":memory:"), Scope("shop", "billing")
         store.enrol(scope)
-        with self.assertRaises(Error), store.transaction(Checkpoint(scope=scope, previous="", pos="1")) as connection:
+        checkpoint = Checkpoint(scope=scope, previous="", pos="1")
+        with self.assertRaisesRegex(Error, "rolled back"), store.transaction(checkpoint) as connection:
             connection.execute("ROLLBACK")
         self.assertEqual(store.load(scope), "")
 

@@ -49,6 +49,7 @@ class OtherProducts(SinkTest):
         self.source("ALTER TABLE t ADD unlisted int")
         self.confluent({"auto.evolve": "true", "fields.whitelist": "note"})
         self.fails("SQL_SINK_TABLE")
+        self.assertRegex(self.seen[-1]["what"], "table t does not exist")
         self.target("CREATE TABLE t (id int PRIMARY KEY)")
         self.rest("POST", "/tasks/0/restart")
         self.wait("the row arrives", lambda: self.read("SELECT * FROM t") == "1|first")
@@ -62,6 +63,7 @@ class OtherProducts(SinkTest):
         self.assertIn("pk.mode", json.dumps(verdict["highwater"]["warnings"]))
         self.send(struct("row", id="1"))
         self.fails("SQL_SINK_TABLE")
+        self.assertRegex(self.seen[-1]["what"], f"table {self.name} does not exist")
 
     def test_mongodb_documents(self):
         self.highwater("topic", "create", self.name)

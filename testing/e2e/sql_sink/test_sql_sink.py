@@ -250,6 +250,7 @@ class Behaviour:
             ALTER TABLE t ADD late int; INSERT INTO t VALUES (9, 'never'); COMMIT""")
         self.resume()
         self.fails("SQL_SINK_TABLE")
+        self.assertRegex(self.seen[-1]["what"], "a definition cannot be changed")
         self.assertEqual(self.target("SELECT count(*) FROM bag"), "0")
 
     def test_kept_rows_survive_a_snapshot(self):
@@ -360,6 +361,8 @@ class Postgres(Behaviour, SinkTest):
         self.target("CREATE TABLE k (at timestamp(0) PRIMARY KEY)")
         self.replicate({"schema.evolution": "basic", "time.truncate.enabled": "true"})
         self.fails("SQL_SINK_RECORD")
+        self.assertRegex(self.seen[-1]["what"], "column at .*a key must keep all its fractional digits")
+        self.assertEqual(self.target("SELECT count(*) FROM k"), "0")
 
     def test_a_tombstone_in_a_shared_topic_deletes_from_its_own_table(self):
         self.source("CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1), (2)")
@@ -455,6 +458,7 @@ class MySql(Behaviour, SinkTest):
         self.target("CREATE TABLE t (id int PRIMARY KEY, note enum('a', 'b'))")
         self.replicate()
         self.fails("SQL_SINK_RECORD")
+        self.assertRegex(self.seen[-1]["what"], "column note .*it is not a label")
 
     def test_own_types_do_not_round(self):
         self.source("""CREATE TABLE v (id int PRIMARY KEY, f numeric, y int);

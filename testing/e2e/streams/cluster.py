@@ -37,7 +37,7 @@ class Fencing:
 
     def test_a_connection_that_is_refused_fences_nobody(self):
         holder, witness = (self.consumer(self.servers[0], name) for name in ("billing", "witness"))
-        self.assertRaises(Refused, self.consumer, self.servers[1], "billing", "A" * 100)
+        self.assertRaisesRegex(Refused, "position_damaged", self.consumer, self.servers[1], "billing", "A" * 100)
         self.consumer(self.servers[1], "witness")
         next(only("ERROR", witness))  # so the holder's server has heard of all before
         self.trail.write([1])

@@ -158,7 +158,7 @@ class OffsetsAndRecovery(PipelineTest):
         ]:
             self.assertIn(reason, self.edit(change)["message"])
         self.rest("PUT", "/resume")
-        with self.assertRaises(RestError):
+        with self.assertRaisesRegex(RestError, "must be in the STOPPED state"):
             self.rest("PATCH", "/offsets", {"offsets": [{"partition": {"server": "cdc"}, "offset": self.offset()}]})
 
     def a_first_start_lists_open_transactions(self):
