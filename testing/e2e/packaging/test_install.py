@@ -20,7 +20,6 @@ from testing.support.paths import REPOSITORY
 from testing.support.postgres import ADMIN, ADMIN_PASSWORD
 
 PIP = ["-m", "pip", "--quiet", "--disable-pip-version-check"]
-BUILD_BACKEND = "flit_core==4.2.0"
 DEPENDENCY = "websockets==17.4"
 
 SCHEMA = """
@@ -40,14 +39,10 @@ class Install(Sandbox):
 
     def install_wheel(self) -> list[str | Path]:
         """Returns the command of the Python example, in a new virtual environment that has only the wheel."""
-        source, wheels, environment = (self.folder / name for name in ("python-source", "wheels", "venv"))
-        builder = python_with([BUILD_BACKEND])
-        shutil.copytree(REPOSITORY / "clients/python", source)
-        run(builder, *PIP, "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", str(wheels), str(source))
-        example = shutil.copy(source / "examples/follow.py", self.folder)
-        shutil.rmtree(source)
+        builder, environment = python_with([DEPENDENCY]), self.folder / "venv"
+        example = shutil.copy(REPOSITORY / "clients/python/examples/follow.py", self.folder)
 
-        (wheel,) = wheels.glob("*.whl")
+        (wheel,) = self.folder.glob("dist/*.whl")
         with zipfile.ZipFile(wheel) as contents:
             self.assertIn("highwater_client/py.typed", contents.namelist())
             (licence,) = (name for name in contents.namelist() if name.endswith("/LICENSE"))
@@ -62,17 +57,14 @@ class Install(Sandbox):
 
     def install_npm_package(self) -> list[str | Path]:
         """Returns the command of the TypeScript example, compiled in a new project against the packed package."""
-        source, project, tools = self.folder / "npm-source", self.folder / "project", npm_package.tools()
-        shutil.copytree(npm_package.SOURCE, source, ignore=npm_package.IGNORED)
-        (source / "node_modules").symlink_to(tools)
+        project, tools = self.folder / "project", npm_package.tools()
         project.mkdir()
-        run("npm", "pack", "--pack-destination", str(project), cwd=source)
-        shutil.copy(source / "examples/follow.ts", project)
-        shutil.rmtree(source)
+        shutil.copy(npm_package.SOURCE / "examples/follow.ts", project)
 
-        (package,) = project.glob("*.tgz")
+        (package,) = self.folder.glob("dist/*.tgz")
         (project / "package.json").write_text('{"type": "module"}')
         run("npm", "install", *npm_package.QUIET, str(package), cwd=project)
+        self.assertTrue((project / "node_modules/highwater-client/LICENSE").is_file())
         options = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022"]
         options += ["--types", "node", "--typeRoots", str(tools / "@types")]
         run(str(tools / ".bin/tsc"), *options, "follow.ts", cwd=project)
@@ -81,6 +73,7 @@ class Install(Sandbox):
 
     def test_each_installed_client_receives_the_rows_that_the_installed_binary_captures(self) -> None:
         binary = self.install_archive()
+        run(REPOSITORY / "packaging/clients.sh", self.folder / "dist")
         clients = {"python": self.install_wheel(), "typescript": self.install_npm_package()}
         postgres = self.start_postgres("shop", SCHEMA, {"wal_level": "logical"})
 
