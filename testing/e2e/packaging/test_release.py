@@ -1,6 +1,6 @@
 """The release scripts reject a wrong tag and an incomplete release, and pack an archive on each architecture."""
 
-# suite: part=release-scripts static
+# suite: part=release-scripts static system
 
 import os
 import shutil
