@@ -9,10 +9,11 @@ use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
     TopicPartition,
 };
+use highwater_destination::ApplyTask;
 
 use crate::catalog::Allowed;
 use crate::settings::{self, ClusterLookup, Settings};
-use crate::sink::{IcebergTask, move_offset};
+use crate::sink::{IcebergStore, move_offset};
 
 /// The Iceberg sink plugin.
 pub struct IcebergSink {
@@ -99,6 +100,6 @@ impl SinkConnector for IcebergSink {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        Ok(Box::new(IcebergTask::new(self.settings(config)?)))
+        Ok(Box::new(ApplyTask::new(IcebergStore::new(self.settings(config)?))))
     }
 }

@@ -4,7 +4,7 @@
 //! The modules, along the flow of data:
 //!
 //! - `settings`: the configuration, and the names of the tables.
-//! - `sink`: the task, which applies a trail in rounds and follows schema changes.
+//! - `sink`: the destination, which applies a trail in rounds and follows schema changes.
 //! - `table`: the writer of one table, with its deletes and commits.
 //! - `data`, `index`: Parquet files, and the index from a key to its row.
 //! - `maintenance`: the choice of files to compact, and of snapshots and files to remove.

@@ -7,10 +7,11 @@ use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
     TopicPartition,
 };
+use highwater_destination::ApplyTask;
 
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 use crate::target::Target;
-use crate::write::SqlSinkTask;
+use crate::write::SqlStore;
 use crate::{confluent, keys};
 
 /// The JDBC or SQL sink that a connector acts as. This determines its class name, configuration
@@ -120,6 +121,6 @@ impl SinkConnector for SqlSinkConnector {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        Ok(Box::new(SqlSinkTask::new(self.settings(config)?)))
+        Ok(Box::new(ApplyTask::new(SqlStore::new(self.settings(config)?))))
     }
 }

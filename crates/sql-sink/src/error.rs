@@ -2,6 +2,7 @@
 
 use highwater_cdc::apply::PositionLost;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_destination::ErrorCodes;
 
 /// The sink's stable error codes. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
@@ -18,6 +19,8 @@ pub mod code {
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
 const KEPT: &str = "all records in the log, and the target's rows with their checkpoint";
+
+pub(crate) const ERRORS: ErrorCodes = ErrorCodes::new(code::INTERRUPTED, code::POSITION_LOST, KEPT);
 
 pub(crate) fn stop(
     code: &'static str,
@@ -54,5 +57,5 @@ pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
 /// Returns the error for a position that is no longer in the topic's log, as when retention has
 /// deleted records that were not yet applied.
 pub(crate) fn position_lost(lost: PositionLost) -> ConnectorError {
-    lost.stop(code::POSITION_LOST).keeping(KEPT)
+    ERRORS.position_lost(lost)
 }

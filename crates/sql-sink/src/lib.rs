@@ -13,7 +13,7 @@
 //! - `evolve`: plans the schema changes that keep a table equal to its source, without I/O.
 //! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
 //! - `schema`: copies types, indexes and constraints from the source's catalog, and follows them.
-//! - `write`: the task, and the writer that runs its transactions.
+//! - `write`: the destination under `highwater_destination`'s task, which runs the transactions.
 //!
 //! ```
 //! use highwater_connector::SinkConnector as _;

@@ -40,9 +40,10 @@ MAY_USE = {
     "file": {"connector"},
     "oracle-driver": {"connector", "net", "oracle"},
     "database": {"connector", "net"},
-    "sql-sink": {"cdc", "connector", "data", "database"},
+    "destination": {"cdc", "connector"},
+    "sql-sink": {"cdc", "connector", "data", "database", "destination"},
     "http-sink": {"cdc", "connector", "data", "net"},
-    "iceberg": {"cdc", "connector", "data", "net"},
+    "iceberg": {"cdc", "connector", "data", "destination", "net"},
     "verify": {"connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }

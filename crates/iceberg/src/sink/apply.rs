@@ -105,11 +105,6 @@ impl Applier {
         Ok(())
     }
 
-    /// Waits for the dead letters, which must be stored before a checkpoint passes their records.
-    pub(super) fn flush_reports(&self) -> Result<()> {
-        self.runtime.block_on(self.context.flush_reports())
-    }
-
     fn note_skipped(&mut self, record: &LogRecord, table: Option<&str>) {
         let ledger = &mut self.lake.state.ledger;
         match table {

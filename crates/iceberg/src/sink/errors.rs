@@ -3,6 +3,7 @@
 use highwater_cdc::apply::PositionLost;
 use highwater_connector::text::shell_word;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_destination::ErrorCodes;
 
 use crate::catalog::TableName;
 use crate::settings::{NAMESPACE, REPLACED_CLUSTER, SOURCE_SCHEMA, STATE_NAMESPACE};
@@ -17,17 +18,19 @@ const POSITION_LOST: &str = "ICEBERG_POSITION_LOST";
 
 const KEPT: &str = "all records in the log, and each table's rows with their checkpoint";
 
+pub(super) const ERRORS: ErrorCodes = ErrorCodes::new(INTERRUPTED, POSITION_LOST, KEPT);
+
 pub(super) fn stop(code: &'static str, what: String, remedy: String) -> ConnectorError {
     ConnectorError::stop(code, ErrorKind::Sink, what, remedy).keeping(KEPT)
 }
 
 /// Returns an error after which the task starts again from its checkpoint.
 pub(super) fn interrupted(what: impl Into<String>) -> ConnectorError {
-    ConnectorError::again(INTERRUPTED, ErrorKind::Sink, what).keeping(KEPT)
+    ERRORS.interrupted(what)
 }
 
 pub(super) fn position_lost(lost: PositionLost) -> ConnectorError {
-    lost.stop(POSITION_LOST).keeping(KEPT)
+    ERRORS.position_lost(lost)
 }
 
 /// Returns the command that changes a setting.

@@ -12,8 +12,8 @@ use super::evolve::{Mapping, Planner};
 use super::layout::Layout;
 use super::ledger::Entry;
 use super::mirror::Mirror;
-use super::progress::Counts;
 use super::state::State;
+use super::status::Counts;
 use crate::catalog::{Catalog, LoadedTable};
 use crate::settings::{NAMESPACE, SOURCE_SCHEMA, Settings};
 use crate::table::TableWriter;
@@ -210,7 +210,6 @@ impl Lake {
             step()?;
         }
         self.state.ledger.set_applied(applied);
-        self.counts.rounds += 1;
         self.state.commit()
     }
 

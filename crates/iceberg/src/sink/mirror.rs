@@ -12,7 +12,7 @@ use super::errors::{Result, bad_record, patch, position_lost};
 use super::evolve::{Planner, string_entry};
 use super::layout::{Cell, Layout, Rows, is_excluded};
 use super::ledger::Entry;
-use super::progress::Counts;
+use super::status::Counts;
 use super::value::{Unfit, parse};
 use crate::data::{Row, Value};
 use crate::settings::{STRING_COLUMNS, Settings, TRUNCATE_TIMES, UNFIT_VALUES};

@@ -1,6 +1,6 @@
-//! The sink task, which applies one trail to Iceberg tables.
+//! The destination, which applies one trail to Iceberg tables.
 //!
-//! `task` passes records to a thread, on which `writer` groups them into rounds. A round ends
+//! `store` claims the tables, and `destination` runs the blocking `writer` on a thread. A round ends
 //! between two source transactions. It commits each changed table with its `checkpoint`, and then
 //! the `ledger` in the `state` table. After any failure, a new writer reads from the ledger's
 //! offset, and each table skips the records that it has.
@@ -10,6 +10,7 @@
 
 mod apply;
 mod checkpoint;
+mod destination;
 mod errors;
 mod evolve;
 mod lake;
@@ -17,13 +18,16 @@ mod layout;
 mod ledger;
 mod mirror;
 mod origin;
-mod progress;
+mod reader;
 mod state;
-mod task;
+mod status;
+mod store;
+#[cfg(test)]
+mod tests;
 mod value;
 mod writer;
 
 pub(crate) use ledger::Ledger;
 pub(crate) use origin::Origin;
-pub(crate) use task::{IcebergTask, move_offset};
+pub(crate) use store::{IcebergStore, move_offset};
 pub(crate) use value::decimal_text;

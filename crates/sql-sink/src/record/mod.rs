@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use crate::types::Text;
 pub(crate) use cascade::{Cascades, ForeignKey, ParentChange};
-pub(crate) use decoder::{Decoded, Decoder, key_change};
+pub(crate) use decoder::{Decoder, key_change};
 pub(crate) use identity::{Bound, Identity, Level, Membership, Partition, SOURCE_PARTITION};
 pub(crate) use naming::{NameFormat, TableName, source_table};
 pub(crate) use provenance::Provenance;

@@ -10,15 +10,15 @@ use highwater_connector::{
     ConnectorError, LogRecord, Retry, SinkContext, SinkRecord, TopicPartition,
 };
 
-use super::Entry;
 use super::bulk_load::Load;
 use super::cascade::are_alike;
 use super::evolution::{Mode, not_settled};
 use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
 use super::merging::name_partition;
-use super::progress::Counts;
+use super::status::Counts;
 use super::tables::{Destination, Tables};
 use super::waiting::Waiting;
+use super::{Entry, Item, is_cleanup};
 use crate::error::{Result, bad_record, code, patch, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
@@ -72,7 +72,7 @@ fn kind(entry: &Entry) -> Kind {
         _ if entry.problem.is_some() || entry.follows_skip => Kind::Alone,
         Some(Action::SnapshotBegin | Action::SnapshotEnd | Action::Gap) => Kind::Alone,
         Some(Action::Truncate) => Kind::Truncates,
-        _ if entry.is_cleanup() => Kind::Cleanups,
+        _ if is_cleanup(entry) => Kind::Cleanups,
         _ => Kind::Rows,
     }
 }
@@ -115,7 +115,7 @@ impl Applier {
     ) -> Result<Option<usize>> {
         join_key_changes(batch);
         let mut last: Option<(u64, Arc<Binding>)> = None;
-        for (at, entry) in batch.iter_mut().enumerate() {
+        for (at, Entry { record, item: entry, .. }) in batch.iter_mut().enumerate() {
             let Some(change) = &mut entry.change else { continue };
             entry.binding = None;
             if entry.is_evolved && change.action == Action::Alter {
@@ -137,8 +137,7 @@ impl Applier {
                 }
                 Ok(Destination::Absent(shape)) => {
                     if shape.source.is_none() {
-                        entry.problem =
-                            entry.problem.take().or_else(|| unplaced_tombstone(&entry.record));
+                        entry.problem = entry.problem.take().or_else(|| unplaced_tombstone(record));
                     }
                     entry.absent = Some(shape);
                 }
@@ -194,7 +193,6 @@ impl Applier {
         &mut self,
         checkpoints: &[(&TopicPartition, &Checkpoint)],
     ) -> Result<Counts> {
-        self.context.flush_reports().await?;
         self.store_waiting().await?;
         self.target.commit(checkpoints).await.map_err(untolerated)?;
         (self.is_committed, self.tables.may_be_outdated) = (true, true);
@@ -266,7 +264,8 @@ impl Applier {
                 self.mark(first).await
             }
             Some(Action::Truncate) => {
-                let tables = entries.iter().filter_map(Entry::action).map(|(binding, _)| binding);
+                let tables =
+                    entries.iter().filter_map(|entry| entry.action()).map(|(binding, _)| binding);
                 self.clear(&tables.collect::<Vec<_>>()).await
             }
             _ => self.write_with_actions(entries).await,
@@ -455,7 +454,7 @@ pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
 
 /// Converts the values of a change to the types of its target columns, unless that has been done.
 /// Removes a change that has no target table.
-pub(super) fn convert_entry(settings: &Settings, entry: &mut Entry) {
+pub(super) fn convert_entry(settings: &Settings, entry: &mut Item) {
     if entry.problem.is_some() || std::mem::replace(&mut entry.is_converted, true) {
         return;
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_connector::Retry;
 
-use super::Entry;
 use super::apply::{Applier, convert_entry};
 use super::rows::{RELEASE, SAVE, UNDO};
 use super::waiting::Waiting;
+use super::{Entry, is_from_snapshot};
 use crate::error::Result;
 use crate::record::Change;
 use crate::settings::Settings;
@@ -94,7 +94,7 @@ impl Applier {
 
 fn is_whole_snapshot_row(entry: &Entry) -> bool {
     let is_whole = |change: &Change| change.action.row().is_some() && !change.is_partial;
-    entry.is_from_snapshot()
+    is_from_snapshot(entry)
         && entry.change.as_ref().is_some_and(is_whole)
         && entry.key_change.is_none()
 }

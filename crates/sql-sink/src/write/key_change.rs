@@ -7,7 +7,7 @@ use std::collections::HashSet;
 
 use highwater_connector::ConnectorError;
 
-use super::Entry;
+use super::{Entry, Item};
 use crate::error::{bad_record, patch};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
@@ -18,7 +18,7 @@ use crate::record::{Action, Cell, Change, Row, Shape};
 /// the create is marked as a bad record.
 pub(super) fn join_key_changes(batch: &mut [Entry]) {
     for at in 0..batch.len() {
-        let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
+        let (earlier, [Entry { item: create, .. }, ..]) = batch.split_at_mut(at) else { continue };
         let Some(id) = &create.key_change else { continue };
         let Some(Change { shape, action, is_partial: true }) = &mut create.change else { continue };
         let Action::Update { before: before @ None, inserts, .. } = action else { continue };
@@ -35,8 +35,8 @@ pub(super) fn join_key_changes(batch: &mut [Entry]) {
 /// The target table of each entry must already be resolved.
 pub(super) fn join_whole_rows(batch: &mut [Entry]) {
     for at in 0..batch.len() {
-        let (earlier, [create, ..]) = batch.split_at_mut(at) else { continue };
-        let Entry { key_change: Some(id), binding: Some(binding), problem: None, .. } = create
+        let (earlier, [Entry { item: create, .. }, ..]) = batch.split_at_mut(at) else { continue };
+        let Item { key_change: Some(id), binding: Some(binding), problem: None, .. } = create
         else {
             continue;
         };
@@ -58,7 +58,7 @@ pub(super) fn join_whole_rows(batch: &mut [Entry]) {
 /// rows.
 pub(super) fn mark_replaced_rows(batch: &mut [Entry]) {
     let mut written = HashSet::new();
-    for Entry { change, hw, is_replaced, .. } in batch.iter_mut().rev() {
+    for Entry { hw, item: Item { change, is_replaced, .. }, .. } in batch.iter_mut().rev() {
         let Some(Change { shape, action, .. }) = &*change else { continue };
         let Some(row) = action.row().filter(|_| shape.is_from_sql_server()) else { continue };
         let key: Vec<_> = shape.key.iter().map(|at| &row[*at]).collect();

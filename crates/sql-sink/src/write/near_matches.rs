@@ -38,7 +38,7 @@ impl Applier {
         if self.tables.spellings.is_empty() {
             return;
         }
-        for (binding, action) in batch.iter().filter_map(Entry::action) {
+        for (binding, action) in batch.iter().filter_map(|entry| entry.action()) {
             let known = self.tables.spellings.get_mut(&binding.table.name);
             let (Some(known), Some(row)) = (known, action.row()) else { continue };
             for (at, cell) in binding.written().filter_map(|at| Some((at, row.get(at)?))) {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::Retry;
 
-use super::Entry;
 use super::apply::Applier;
-use super::progress::Counts;
+use super::status::Counts;
+use super::{Entry, is_cleanup, is_from_snapshot};
 use crate::error::{Result, bad_record};
 use crate::record::{Action, Change};
 use crate::sql::{
@@ -46,7 +46,7 @@ fn is_incomplete(entry: &Entry) -> bool {
     let (Some(change), Some(binding)) = (&entry.change, &entry.binding) else { return false };
     let Change { shape, action, is_partial } = change;
     // MySQL may not log the ON UPDATE actions of a key change, and a delete cannot repeat them.
-    let misses_actions = entry.is_cleanup()
+    let misses_actions = is_cleanup(entry)
         && entry.key_change.is_some()
         && binding.table.is_linked
         && shape.provenance.as_ref().is_some_and(|source| source.engine == Engine::MySql);
@@ -76,7 +76,7 @@ impl Applier {
         }
         let Err(mut error) = self.write_steps(entries).await else { return Ok(()) };
         if Violation::of(&error) == Some(Violation::ForeignKey)
-            && (entries.len() == 1 || entries.iter().all(Entry::is_from_snapshot))
+            && (entries.len() == 1 || entries.iter().all(is_from_snapshot))
             && self.suspend_foreign_keys().await?
         {
             let written = self.write_steps(entries).await;
@@ -103,7 +103,7 @@ impl Applier {
     /// Groups the entries' row changes so that each group can share a statement. The returned flag
     /// is true if changes to a table without a key were reordered.
     fn group<'a>(&self, entries: &'a [Entry]) -> (Vec<Step<'a>>, bool) {
-        let changes = || entries.iter().filter_map(Entry::action);
+        let changes = || entries.iter().filter_map(|entry| entry.action());
         let mut tables = BTreeMap::<_, Vec<_>>::new();
         let (engine, checks) = (self.settings.engine(), self.settings.checks_foreign_keys);
         // A table whose records have several shapes may have a key in only some of them.
@@ -148,9 +148,12 @@ impl Applier {
         steps: &[Step<'_>],
         must_find_rows: bool,
     ) -> Result<()> {
-        let rows = entries.iter().filter_map(Entry::action).filter_map(|(_, action)| action.row());
+        let rows = entries
+            .iter()
+            .filter_map(|entry| entry.action())
+            .filter_map(|(_, action)| action.row());
         let mut counts = Counts { rows: rows.count() as u64, ..Counts::default() };
-        let is_cleanup = entries.first().is_some_and(Entry::is_cleanup);
+        let is_cleanup = entries.first().is_some_and(is_cleanup);
         let (engine, mut plan, mut changed) = (self.settings.engine(), Plan::default(), Vec::new());
         // A step that counts its rows first must see the results of all earlier steps.
         let parts: Vec<_> = steps.chunk_by(|_, next| !counts_copies(engine, next)).collect();

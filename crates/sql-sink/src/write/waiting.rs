@@ -20,8 +20,8 @@ use highwater_connector::{ConnectorError, Retry, TopicPartition};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
 use super::apply::Applier;
+use super::{Entry, is_from_snapshot};
 use crate::error::{Result, bad_record, code, patch, stop};
 use crate::record::{Action, Row, Shape, TableName};
 use crate::sql::whole_row::{self, Listing, Values};
@@ -234,7 +234,7 @@ impl Waiting {
         for entry in batch {
             let Some((binding, action)) = entry.action() else { continue };
             let committed = entry.hw.as_ref().and_then(|hw| hw.commit_time_us);
-            if !entry.is_from_snapshot() {
+            if !is_from_snapshot(entry) {
                 self.streamed_us = committed.unwrap_or(i64::MAX);
             } else if binding.table.unique_count > usize::from(binding.has_unique_key) {
                 let appended = entry.record.timestamp.saturating_mul(1_000);

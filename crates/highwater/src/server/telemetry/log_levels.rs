@@ -21,6 +21,7 @@ const CRATES: &[&str] = &[
     "highwater_coordinator",
     "highwater_data",
     "highwater_database",
+    "highwater_destination",
     "highwater_file",
     "highwater_http_sink",
     "highwater_iceberg",

@@ -1,6 +1,6 @@
 //! The counters and warnings that the database writer reports to its sink task.
 
-use highwater_connector::{ConnectorError, Fact, SinkOffsets};
+use highwater_connector::Fact;
 
 use crate::target::{Defect, Defects, dismissal};
 use crate::types::Conversions;
@@ -35,19 +35,8 @@ impl std::ops::AddAssign for Counts {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Progress {
-    pub(super) committed: SinkOffsets,
+pub(super) struct Status {
     pub(super) counts: Counts,
-    pub(super) transactions: u64,
-    /// The number of batches that were written without a commit, because their target transaction
-    /// stayed open.
-    pub(super) batches: u64,
-    /// The number of queued entries that the writer has either written, or buffered until their
-    /// source transaction is complete.
-    pub(super) handled: u64,
-    /// Whether the writer has received part of a source transaction and is waiting for its
-    /// remaining records.
-    pub(super) is_waiting: bool,
     pub(super) defects: Defects,
     /// The number of rows that await a retry after a unique index violation, and the table of one
     /// such row. Updated at each commit.
@@ -55,10 +44,9 @@ pub(super) struct Progress {
     /// A warning for the status, set while definitions from the source's catalog cannot be applied
     /// to the target.
     pub(super) schema_warning: Option<String>,
-    pub(super) failure: Option<ConnectorError>,
 }
 
-impl Progress {
+impl Status {
     fn warning(&self) -> Option<String> {
         if let Some((_, table)) = self.waiting_rows.as_ref() {
             return Some(format!(
@@ -83,14 +71,9 @@ impl Progress {
         ))
     }
 
-    pub(super) fn facts(&self, duplicates: u64) -> Vec<Fact> {
-        let Counts { rows, incomplete, not_found, swept, gaps, unchecked, conversions } =
+    pub(super) fn facts(&self) -> Vec<Fact> {
+        let Counts { rows: _, incomplete, not_found, swept, gaps, unchecked, conversions } =
             self.counts;
-        let usual = [
-            ("rows_written", rows),
-            ("transactions", self.transactions),
-            ("duplicates_suppressed", duplicates),
-        ];
         let rare = [
             ("rows_deleted_by_snapshots", swept),
             ("rows_incomplete", incomplete),
@@ -100,7 +83,7 @@ impl Progress {
             ("rows_waiting", self.waiting_rows.as_ref().map_or(0, |(count, _)| *count)),
         ];
         let rare = rare.into_iter().chain(conversions.facts());
-        let all = usual.into_iter().chain(rare.filter(|(_, count)| *count > 0));
+        let all = rare.filter(|(_, count)| *count > 0);
         let warning = self.warning().or_else(|| self.schema_warning.clone());
         let warning = warning.map(|warning| ("warnings", warning));
         let dropped = self.defects.iter().filter(|(_, defect)| **defect == Defect::Dropped);

@@ -1,0 +1,134 @@
+//! Wrappers that make one call to a store or its destination fail.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_trait::async_trait;
+use highwater_connector::{ConnectorError, ErrorKind, SinkContext, TopicPartition};
+
+use crate::{
+    Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Result, Round, Store, Traffic,
+    Written,
+};
+
+/// The code of the injected error.
+pub(super) const CRASH: &str = "CRASH";
+
+/// Counts the points before and after each call, across tasks, and fails at one of them.
+pub(super) struct Countdown {
+    pub(super) point: Option<usize>,
+    passed: AtomicUsize,
+}
+
+impl Countdown {
+    pub(super) fn never() -> Arc<Self> {
+        Arc::new(Self { point: None, passed: AtomicUsize::new(0) })
+    }
+
+    pub(super) fn to(point: usize) -> Arc<Self> {
+        Arc::new(Self { point: Some(point), passed: AtomicUsize::new(0) })
+    }
+
+    pub(super) fn has_fired(&self) -> bool {
+        self.point.is_some_and(|point| self.passed.load(Ordering::SeqCst) > point)
+    }
+
+    fn pass(&self) -> Result<()> {
+        match Some(self.passed.fetch_add(1, Ordering::SeqCst)) == self.point {
+            true => {
+                Err(ConnectorError::again(CRASH, ErrorKind::Sink, "the suite injected a crash"))
+            }
+            false => Ok(()),
+        }
+    }
+
+    async fn around<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.pass()?;
+        let outcome = call.await;
+        self.pass().and(outcome)
+    }
+}
+
+pub(super) struct Crashing<T> {
+    pub(super) inner: T,
+    pub(super) countdown: Arc<Countdown>,
+}
+
+#[async_trait]
+impl<S: Store> Store for Crashing<S> {
+    type Reader = S::Reader;
+    type Destination = Crashing<S::Destination>;
+
+    const ERRORS: ErrorCodes = S::ERRORS;
+    const KEEPS_STATUS: bool = S::KEEPS_STATUS;
+
+    fn policy(&self) -> CommitPolicy {
+        self.inner.policy()
+    }
+
+    fn trusts_group(&self) -> bool {
+        self.inner.trusts_group()
+    }
+
+    async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<S::Reader> {
+        self.countdown.around(self.inner.connect(context)).await
+    }
+
+    async fn claim(
+        &mut self,
+        context: &Arc<dyn SinkContext>,
+        partitions: &[TopicPartition],
+        reporter: Reporter,
+    ) -> Result<Claim<Self::Destination>> {
+        let Claim { destination, checkpoints, recreated, end_offset } =
+            self.countdown.around(self.inner.claim(context, partitions, reporter)).await?;
+        let destination = Crashing { inner: destination, countdown: Arc::clone(&self.countdown) };
+        Ok(Claim { destination, checkpoints, recreated, end_offset })
+    }
+
+    fn disconnect(&mut self) {
+        self.inner.disconnect();
+    }
+}
+
+#[async_trait]
+impl<D: Destination> Destination for Crashing<D> {
+    type Item = D::Item;
+
+    fn needs_next(entry: &Entry<D::Item>) -> bool {
+        D::needs_next(entry)
+    }
+
+    async fn recover(&mut self) -> Result<()> {
+        self.countdown.around(self.inner.recover()).await
+    }
+
+    async fn prepare(&mut self, batch: &mut [Entry<D::Item>], round: &mut Round) -> Result<usize> {
+        self.countdown.around(self.inner.prepare(batch, round)).await
+    }
+
+    async fn write(
+        &mut self,
+        batch: &mut Vec<Entry<D::Item>>,
+        round: &mut Round,
+    ) -> Result<Written> {
+        self.countdown.around(self.inner.write(batch, round)).await
+    }
+
+    async fn commit(&mut self, round: &Round) -> Result<()> {
+        self.countdown.around(self.inner.commit(round)).await
+    }
+
+    async fn maintain(&mut self) -> Result<()> {
+        self.countdown.around(self.inner.maintain()).await
+    }
+
+    async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+        self.countdown.around(self.inner.check(round, traffic)).await
+    }
+
+    async fn fail(&mut self, error: ConnectorError) -> ConnectorError {
+        // A process that has crashed cleans nothing up.
+        if error.code == CRASH { error } else { self.inner.fail(error).await }
+    }
+}

@@ -1,0 +1,198 @@
+//! The scenarios. After each of their steps, the worker also checks that table `bag` has whole
+//! source transactions, each once, and all that the task has confirmed.
+
+use highwater_connector::ErrorKind;
+use serde_json::Value::Null;
+use serde_json::{Value, json};
+
+use super::Subject;
+use super::context::DeadLetters;
+use super::trail::Then::{Commit, More};
+use super::trail::{Slot, partition};
+use super::worker::Worker;
+use crate::policy::BATCH_BYTES;
+
+/// A promise that every destination keeps.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Scenario {
+    /// Inserts, updates, deletes and truncates take effect in order.
+    RowChanges,
+    /// A snapshot deletes the rows that it lacks only at its end, also across a restart.
+    Snapshot,
+    /// Repeated records are dropped, except in a new generation.
+    Repeats,
+    /// A transaction of several batches is invisible until its end.
+    LargeTransaction,
+    /// A bad record stops the task after the earlier transactions, or becomes a dead letter.
+    BadRecord,
+    /// The checkpoint passes the offsets that the worker withholds.
+    WithheldOffsets,
+    /// A recreated topic is read from its beginning.
+    RecreatedTopic,
+    /// A log that was restored from a backup stops the task.
+    RestoredLog,
+    /// A task cannot commit after another one has claimed its partition.
+    Fencing,
+}
+
+impl Scenario {
+    /// Every scenario.
+    pub const ALL: &[Self] = &[
+        Self::RowChanges,
+        Self::Snapshot,
+        Self::Repeats,
+        Self::LargeTransaction,
+        Self::BadRecord,
+        Self::WithheldOffsets,
+        Self::RecreatedTopic,
+        Self::RestoredLog,
+        Self::Fencing,
+    ];
+
+    pub(super) async fn play(self, worker: &mut Worker<'_, impl Subject>) {
+        match self {
+            Self::RowChanges => row_changes(worker).await,
+            Self::Snapshot => snapshot(worker).await,
+            Self::Repeats => repeats(worker).await,
+            Self::LargeTransaction => large_transaction(worker).await,
+            Self::BadRecord => bad_record(worker).await,
+            Self::WithheldOffsets => withheld_offsets(worker).await,
+            Self::RecreatedTopic => recreated_topic(worker).await,
+            Self::RestoredLog => restored_log(worker).await,
+            Self::Fencing => fencing(worker).await,
+        }
+    }
+}
+
+fn row(id: i32, note: &str) -> Value {
+    json!({ "id": id, "note": note })
+}
+
+async fn row_changes(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.change("c", &Null, &row(1, "a"), More);
+    worker.trail.change("c", &Null, &row(2, "b"), Commit);
+    worker.trail.change("u", &json!({ "id": 1 }), &row(3, "moved"), More);
+    worker.trail.change("c", &Null, &row(1, "again"), More);
+    worker.trail.change("d", &json!({ "id": 2 }), &Null, Commit);
+    worker.settle().await;
+    worker.has("t", &["again", "moved"]).await;
+    worker.trail.change("t", &Null, &Null, More);
+    worker.trail.change("c", &Null, &row(4, "last"), Commit);
+    worker.settle().await;
+    worker.has("t", &["last"]).await;
+}
+
+async fn snapshot(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.change("c", &Null, &row(1, "old"), More);
+    worker.trail.change("c", &Null, &row(2, "gone"), Commit);
+    worker.trail.snapshot("snapshot_begin", &Null);
+    worker.trail.snapshot("r", &row(1, "read"));
+    worker.trail.change("c", &Null, &row(3, "streamed"), Commit);
+    worker.settle().await;
+    worker.has("t", &["gone", "read", "streamed"]).await;
+    worker.stop().await;
+    worker.trail.snapshot("snapshot_end", &Null);
+    worker.settle().await;
+    worker.has("t", &["read", "streamed"]).await;
+}
+
+async fn repeats(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.add("a", Commit);
+    worker.settle().await;
+    worker.trail.add("b", More);
+    worker.hold().await;
+    worker.stop().await;
+    worker.trail.repeat(0..2);
+    worker.trail.add("c", Commit);
+    worker.trail.start_generation();
+    worker.trail.add("d", Commit);
+    worker.settle().await;
+    worker.has("bag", &["a", "b", "c", "d"]).await;
+}
+
+async fn large_transaction(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.add("a", Commit);
+    worker.settle().await;
+    worker.trail.padding = BATCH_BYTES / 2;
+    worker.trail.add("b", More);
+    worker.trail.add("c", More);
+    worker.trail.padding = 0;
+    worker.trail.add("d", More);
+    worker.hold().await;
+    worker.stop().await;
+    worker.has("bag", &["a"]).await;
+    worker.trail.add("e", Commit);
+    worker.settle().await;
+    worker.has("bag", &["a", "b", "c", "d", "e"]).await;
+}
+
+async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
+    let bad = json!({ "id": "1.5", "note": "bad" });
+    worker.trail.change("c", &Null, &row(1, "good"), Commit);
+    worker.trail.change("c", &Null, &bad, Commit);
+    worker.fails_with(ErrorKind::Data).await;
+    worker.has("t", &["good"]).await;
+
+    worker.dead_letters = Some(DeadLetters::default());
+    worker.settle().await;
+    let letters = worker.dead_letters.take().unwrap_or_default();
+    assert_eq!(*letters.lock(), [1].into(), "{}: dead letters", worker.label);
+    worker.stop().await;
+
+    worker.trail.add("half", More);
+    worker.trail.change("c", &Null, &bad, Commit);
+    worker.fails_with(ErrorKind::Data).await;
+    worker.has("bag", &[]).await;
+}
+
+async fn withheld_offsets(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.add("a", More);
+    worker.trail.slots.push(Slot::Marker);
+    worker.hold().await;
+    worker.trail.hidden_end();
+    worker.trail.slots.push(Slot::Marker);
+    worker.settle().await;
+    worker.has("bag", &["a"]).await;
+
+    // Retention may now delete those offsets, but no later one.
+    let end = worker.trail.end();
+    let task = &mut worker.running.as_mut().expect("a settled task runs").task;
+    task.moved(&partition(), 0, end).expect(&worker.label);
+    task.moved(&partition(), 0, end + 1).expect_err(&worker.label);
+}
+
+async fn recreated_topic(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.add("a", Commit);
+    worker.trail.add("b", Commit);
+    worker.settle().await;
+    worker.stop().await;
+    worker.trail.recreate_topic();
+    worker.trail.add("c", Commit);
+    worker.settle().await;
+    worker.has("bag", &["a", "b", "c"]).await;
+}
+
+async fn restored_log(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.add("a", Commit);
+    worker.settle().await;
+    worker.stop().await;
+    worker.trail.slots.clear();
+    worker.trail.add("b", Commit);
+    worker.trail.add("c", Commit);
+    worker.fails_with(ErrorKind::Position).await;
+    worker.has("bag", &["a"]).await;
+}
+
+async fn fencing(worker: &mut Worker<'_, impl Subject>) {
+    worker.trail.add("a", Commit);
+    worker.settle().await;
+    let previous = worker.running.take().expect("a settled task runs");
+    worker.settle().await;
+    worker.trail.add("b", Commit);
+    let error = previous.failure(&worker.trail).await;
+    assert_eq!(error.kind, ErrorKind::Sink, "{}: {error}", worker.label);
+    worker.has("bag", &["a"]).await;
+    worker.settle().await;
+    worker.has("bag", &["a", "b"]).await;
+}

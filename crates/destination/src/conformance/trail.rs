@@ -1,0 +1,179 @@
+//! A trail in memory, which also knows the versions of table `bag` that a reader may see.
+
+use std::ops::Range;
+
+use highwater_connector::{
+    Column, Generation, HW_HEADER, Hw, LogRecord, TableDescription, TableIdentity, TopicPartition,
+};
+use serde_json::{Value, json};
+
+const TOPIC: &str = "shop";
+
+pub(super) fn partition() -> TopicPartition {
+    TopicPartition::new(TOPIC, 0)
+}
+
+pub(super) fn descriptions() -> Vec<TableDescription> {
+    let column = |name: &str, source_type: &str, key: bool| Column {
+        name: name.to_owned(),
+        id: Some(name.to_owned()),
+        source_type: source_type.to_owned(),
+        json_type: "string".to_owned(),
+        nullable: !key,
+        key,
+        ..Column::default()
+    };
+    let table = |name: &str, columns| TableDescription {
+        table: format!("public.{name}"),
+        version: 1,
+        columns,
+        identity: TableIdentity { id: Some(name.to_owned()), revision: 1, ..Default::default() },
+        ..TableDescription::default()
+    };
+    let note = column("note", "text", false);
+    vec![table("t", vec![column("id", "integer", true), note.clone()]), table("bag", vec![note])]
+}
+
+/// The content of one offset.
+#[derive(Clone)]
+pub(super) enum Slot {
+    Record(LogRecord),
+    /// The last record of a transaction, which the worker withholds.
+    HiddenEnd(Hw),
+    /// A Kafka transaction marker.
+    Marker,
+}
+
+/// The place of a change in its source transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Then {
+    More,
+    Commit,
+}
+
+/// The end of a source transaction.
+struct Version {
+    next_offset: i64,
+    /// The number of rows in `bag`.
+    rows: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Trail {
+    pub(super) slots: Vec<Slot>,
+    pub(super) topic_id: u32,
+    /// The number of bytes by which the following records are enlarged.
+    pub(super) padding: usize,
+    generation: u64,
+    position: u64,
+    index: u64,
+    clock: i64,
+    /// The rows of `bag`, which only grows. It has no key, so a repeated change shows.
+    bag: Vec<String>,
+    versions: Vec<Version>,
+}
+
+impl Trail {
+    pub(super) const fn end(&self) -> i64 {
+        self.slots.len() as i64
+    }
+
+    /// Inserts a row into `bag`.
+    pub(super) fn add(&mut self, note: &str, then: Then) {
+        self.bag.push(note.to_owned());
+        let hw = self.next_position(then);
+        self.push("bag", "c", &Value::Null, &json!({ "note": note }), &hw);
+    }
+
+    /// Changes `t`. `op` is the envelope's operation.
+    pub(super) fn change(&mut self, op: &str, before: &Value, after: &Value, then: Then) {
+        let hw = self.next_position(then);
+        self.push("t", op, before, after, &hw);
+    }
+
+    /// Writes a row or a mark of a snapshot of `t`.
+    pub(super) fn snapshot(&mut self, op: &str, row: &Value) {
+        self.push("t", op, &Value::Null, row, &Hw { lane: None, ..self.position() });
+    }
+
+    pub(super) fn hidden_end(&mut self) {
+        let hw = self.next_position(Then::Commit);
+        self.slots.push(Slot::HiddenEnd(hw));
+    }
+
+    /// Writes records again, as a source does after a crash.
+    pub(super) fn repeat(&mut self, offsets: Range<usize>) {
+        for offset in offsets {
+            if let Slot::Record(record) = self.slots[offset].clone() {
+                self.slots.push(Slot::Record(LogRecord { offset: self.end(), ..record }));
+            }
+        }
+    }
+
+    /// Starts the source's positions again, as after an offset reset.
+    pub(super) const fn start_generation(&mut self) {
+        self.generation += 1;
+        self.position = 0;
+    }
+
+    pub(super) fn recreate_topic(&mut self) {
+        self.topic_id += 1;
+        self.slots.clear();
+        self.versions = vec![Version { next_offset: 0, rows: self.bag.len() }];
+    }
+
+    /// Returns true if the sorted `notes` are `bag` at the end of a source transaction, and include
+    /// all transactions before the offset `confirmed`.
+    pub(super) fn allows(&self, notes: &[String], confirmed: i64) -> bool {
+        let mut expected: Vec<_> = self.bag.iter().take(notes.len()).cloned().collect();
+        expected.sort();
+        let is_whole = notes.is_empty() || self.versions.iter().any(|it| it.rows == notes.len());
+        let is_lost = |it: &Version| it.next_offset <= confirmed && it.rows > notes.len();
+        notes == expected && is_whole && !self.versions.iter().any(is_lost)
+    }
+
+    fn position(&self) -> Hw {
+        Hw {
+            generation: Generation::from_bits(self.generation + 1),
+            lane: Some("pg".to_owned()),
+            position: format!("{:08}", self.position),
+            index: self.index,
+            part: 0,
+            commit_time_us: None,
+            table_version: Some(1),
+            xid: None,
+            count: None,
+            repeats_from_us: None,
+        }
+    }
+
+    fn next_position(&mut self, then: Then) -> Hw {
+        let mut hw = self.position();
+        self.index += 1;
+        if then == Then::Commit {
+            hw.count = Some(std::mem::take(&mut self.index));
+            self.position += 1;
+            self.versions.push(Version { next_offset: self.end() + 1, rows: self.bag.len() });
+        }
+        hw
+    }
+
+    fn push(&mut self, table: &str, op: &str, before: &Value, after: &Value, hw: &Hw) {
+        let source = json!({
+            "connector": "postgresql", "name": TOPIC, "db": "shop", "schema": "public", "table": table,
+        });
+        let padding = " ".repeat(self.padding);
+        let value = format!(
+            r#"{{"before":{before},"after":{after},"source":{source},{padding}"op":"{op}"}}"#
+        );
+        self.clock += 1;
+        self.slots.push(Slot::Record(LogRecord {
+            from: partition(),
+            offset: self.end(),
+            timestamp: self.clock,
+            key: None,
+            value: Some(value.into()),
+            headers: vec![(HW_HEADER.to_owned(), hw.encode().into())],
+        }));
+    }
+}

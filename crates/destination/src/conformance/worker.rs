@@ -1,0 +1,182 @@
+//! Delivers a trail to a task, and starts a new task after a crash.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::{
+    ConnectorError, ErrorKind, SinkFailure, SinkOffsets, SinkRecord, SinkTask,
+};
+use tokio::time::{Instant, sleep};
+
+use super::Subject;
+use super::context::{Context, DeadLetters};
+use super::crash::{CRASH, Countdown, Crashing};
+use super::trail::{Slot, Trail, partition};
+use crate::{ApplyTask, Result};
+
+/// Ends a wait that would never end. It is long, so that a busy machine does not fail a scenario.
+const TIMEOUT: Duration = Duration::from_mins(2);
+const POLL: Duration = Duration::from_millis(10);
+
+/// A task that has opened the trail.
+pub(super) struct Running {
+    pub(super) task: Box<dyn SinkTask>,
+    /// The next offset to deliver.
+    position: i64,
+    /// The offset that the task last reported as durable.
+    confirmed: i64,
+}
+
+impl Running {
+    /// Offers the next records, and asks for the durable offset.
+    async fn turn(&mut self, trail: &Trail) -> Result<()> {
+        let unread = trail.slots.get(self.position as usize..).unwrap_or_default();
+        let records = unread.iter().map_while(|slot| match slot {
+            Slot::Record(record) => Some(SinkRecord::raw(record.clone())),
+            _ => None,
+        });
+        self.position += match unread.first() {
+            None => 0,
+            Some(Slot::Record(_)) => self.task.put(&records.collect::<Vec<_>>()).await? as i64,
+            Some(Slot::HiddenEnd(hw)) => {
+                self.task.passed_transaction(&partition(), hw);
+                1
+            }
+            Some(Slot::Marker) => 1,
+        };
+        sleep(POLL).await;
+        let durable = self.task.pre_commit(&self.accepted()).await?;
+        self.confirmed = durable.get(&partition()).copied().unwrap_or(0);
+        match self.task.trouble() {
+            Some(SinkFailure::Failed(error)) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn accepted(&self) -> SinkOffsets {
+        [(partition(), self.position)].into()
+    }
+
+    /// Delivers the trail until the task fails.
+    pub(super) async fn failure(mut self, trail: &Trail) -> ConnectorError {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            if let Err(error) = self.turn(trail).await {
+                return error;
+            }
+            assert!(self.confirmed < trail.end(), "the task committed instead of failing");
+            assert!(Instant::now() < deadline, "the task did not fail");
+        }
+    }
+}
+
+pub(super) struct Worker<'a, S> {
+    pub(super) trail: Trail,
+    pub(super) dead_letters: Option<DeadLetters>,
+    pub(super) running: Option<Running>,
+    /// The scenario and its crash point, for the message of a failure.
+    pub(super) label: String,
+    subject: &'a mut S,
+    countdown: Arc<Countdown>,
+}
+
+impl<'a, S: Subject> Worker<'a, S> {
+    pub(super) fn new(subject: &'a mut S, countdown: Arc<Countdown>, label: String) -> Self {
+        Self {
+            trail: Trail::default(),
+            dead_letters: None,
+            running: None,
+            label,
+            subject,
+            countdown,
+        }
+    }
+
+    /// Runs until the task reports the whole trail as durable.
+    pub(super) async fn settle(&mut self) {
+        let end = self.trail.end();
+        self.run_until(|running| running.confirmed == end).await.expect(&self.label);
+    }
+
+    /// Runs until the task has read the whole trail, and waits for the rest of a transaction.
+    pub(super) async fn hold(&mut self) {
+        let end = self.trail.end();
+        let is_holding = |running: &Running| {
+            let progress = running.task.progress(&running.accepted());
+            running.position == end && progress.is_some_and(|progress| progress.is_holding)
+        };
+        self.run_until(is_holding).await.expect(&self.label);
+    }
+
+    /// Runs until the task fails by itself.
+    pub(super) async fn fails_with(&mut self, kind: ErrorKind) {
+        let end = self.trail.end();
+        let error =
+            self.run_until(|running| running.confirmed == end).await.expect_err(&self.label);
+        assert_eq!(error.kind, kind, "{}: {error}", self.label);
+    }
+
+    /// Shuts the task down cleanly.
+    pub(super) async fn stop(&mut self) {
+        let Some(Running { mut task, confirmed, .. }) = self.running.take() else { return };
+        task.drain(&[partition()]).await;
+        task.close(&[partition()]).await;
+        task.stop().await;
+        self.check_bag(confirmed).await;
+    }
+
+    /// Compares without waiting, because a durable offset promises the rows.
+    pub(super) async fn has(&mut self, table: &str, sorted: &[&str]) {
+        assert_eq!(self.notes(table).await, sorted, "{}: table {table}", self.label);
+    }
+
+    async fn notes(&mut self, table: &str) -> Vec<String> {
+        let mut notes = self.subject.notes(table).await;
+        notes.sort();
+        notes
+    }
+
+    async fn check_bag(&mut self, confirmed: i64) {
+        let notes = self.notes("bag").await;
+        let is_allowed = self.trail.allows(&notes, confirmed);
+        assert!(is_allowed, "{}: bag has {notes:?} with offset {confirmed} confirmed", self.label);
+    }
+
+    /// Checks `bag` at the end, and after each failure.
+    async fn run_until(&mut self, is_done: impl Fn(&Running) -> bool) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            assert!(Instant::now() < deadline, "{}: timed out", self.label);
+            let outcome = match &mut self.running {
+                Some(running) => running.turn(&self.trail).await,
+                None => self.start().await,
+            };
+            if outcome.is_ok() && !self.running.as_ref().is_some_and(&is_done) {
+                continue;
+            }
+            let confirmed = self.running.as_ref().map_or(0, |running| running.confirmed);
+            self.running.take_if(|_| outcome.is_err());
+            self.check_bag(confirmed).await;
+            if !outcome.as_ref().is_err_and(|error| error.code == CRASH) {
+                return outcome;
+            }
+        }
+    }
+
+    async fn start(&mut self) -> Result<()> {
+        let context = Arc::new(Context {
+            topic_id: self.trail.topic_id,
+            dead_letters: self.dead_letters.clone(),
+            ..Context::default()
+        });
+        let store =
+            Crashing { inner: self.subject.store(), countdown: Arc::clone(&self.countdown) };
+        let mut task = Box::new(ApplyTask::new(store));
+        task.start(Arc::clone(&context) as _).await?;
+        // The group's offset is wrong on purpose: only the target's checkpoint counts.
+        task.open(&[(partition(), self.trail.end())].into()).await?;
+        let position = context.rewound.lock().expect("the task rewinds to its checkpoint");
+        self.running = Some(Running { task, position, confirmed: 0 });
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! The sink task for copies of tables, in which each change takes effect once.
+//!
+//! [`ApplyTask`] drops repeated records, finds the ends of source transactions, queues records,
+//! decides when to commit, and reports only what the target has confirmed. A sink implements the
+//! three traits that know its target:
+//!
+//! - [`Store`] connects, and claims the checkpoints.
+//! - [`Reader`] decodes records while the previous batch is being written.
+//! - [`Destination`] writes batches, and commits them with their checkpoints.
+//!
+//! No rollback is required. After any failure the destination is dropped, and the next task claims
+//! the checkpoints again. [`conformance`] has the scenarios that every sink must pass, and
+//! `tests/destination/memory.rs` is a complete example.
+//!
+//! ```
+//! use highwater_connector::SinkTask;
+//! use highwater_destination::{ApplyTask, Store};
+//!
+//! // The body of `SinkConnector::task`.
+//! fn task(store: impl Store) -> Box<dyn SinkTask> {
+//!     Box::new(ApplyTask::new(store))
+//! }
+//! ```
+
+pub mod conformance;
+mod destination;
+mod entry;
+mod policy;
+mod progress;
+mod queue;
+mod reader;
+mod round;
+mod sequencer;
+mod store;
+mod task;
+mod writer;
+
+pub use destination::{Destination, Traffic, Written};
+pub use entry::Entry;
+pub use policy::CommitPolicy;
+pub use progress::Reporter;
+pub use reader::{Decoded, Reader};
+pub use round::Round;
+pub use store::{Claim, ErrorCodes, Store};
+pub use task::ApplyTask;
+
+type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;

@@ -1,0 +1,167 @@
+//! Decides the size of batches and the time of commits, without I/O.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::Entry;
+
+/// The maximum size of the records in one batch, and in the queue, in bytes.
+pub(crate) const BATCH_BYTES: usize = 4 << 20;
+
+/// The minimum number of bytes that a record occupies. It limits how many small records can wait.
+pub(crate) const MIN_RECORD_BYTES: usize = 256;
+
+/// The rule by which a destination's batches are formed and committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum CommitPolicy {
+    /// For a target whose commits are cheap, and whose uncommitted rows hold locks. Every batch that
+    /// ends between two source transactions commits at once.
+    EachBatch {
+        /// The maximum number of records in a batch.
+        records: usize,
+    },
+    /// For a target whose commits are expensive. Records are written as they arrive, and commit
+    /// about once per interval.
+    Interval(Duration),
+}
+
+impl CommitPolicy {
+    pub(crate) const fn holds_locks(self) -> bool {
+        matches!(self, Self::EachBatch { .. })
+    }
+
+    /// Returns the time without records after which the writer is idle.
+    pub(crate) const fn idle_after(self) -> Duration {
+        match self {
+            Self::EachBatch { .. } => Duration::from_secs(5),
+            Self::Interval(_) => Duration::from_millis(300),
+        }
+    }
+
+    /// Returns the number of entries to write now. The first part of a source transaction waits in
+    /// memory until the transaction is complete or fills a batch, so that earlier ones can commit.
+    pub(crate) fn next_batch<T>(
+        self,
+        pending: &[Entry<T>],
+        is_open: bool,
+        needs_next: impl Fn(&Entry<T>) -> bool,
+    ) -> usize {
+        let limit = match self {
+            Self::EachBatch { records } => records,
+            Self::Interval(_) => BATCH_BYTES / MIN_RECORD_BYTES,
+        };
+        let batch = &pending[..pending.len().min(limit)];
+        let end = match is_open && self.holds_locks() {
+            true => batch.iter().position(|entry| entry.is_boundary),
+            false => batch.iter().rposition(|entry| entry.is_boundary),
+        };
+        let is_ready = || {
+            is_open && !self.holds_locks()
+                || batch.len() == limit
+                || batch.iter().map(Entry::bytes).sum::<usize>() >= BATCH_BYTES
+        };
+        let end = end.or_else(|| {
+            let last = batch.len().checked_sub(1).filter(|_| is_ready())?;
+            let ends_batch = |entry: &Entry<T>| entry.is_boundary || !needs_next(entry);
+            pending[last..].iter().position(ends_batch).map(|more| last + more)
+        });
+        end.map_or(0, |end| end + 1)
+    }
+}
+
+/// The times that decide whether a commit is due.
+pub(crate) struct Schedule {
+    interval: Duration,
+    started: Instant,
+    /// The time of the first uncommitted change.
+    began: Option<Instant>,
+    /// The time from which an idle writer commits.
+    early_commit: Instant,
+}
+
+impl Schedule {
+    pub(crate) const fn new(policy: CommitPolicy, now: Instant) -> Self {
+        let interval = match policy {
+            CommitPolicy::EachBatch { .. } => Duration::ZERO,
+            CommitPolicy::Interval(interval) => interval,
+        };
+        Self { interval, started: now, began: None, early_commit: now }
+    }
+
+    pub(crate) fn note_change(&mut self, now: Instant) {
+        self.began.get_or_insert(now);
+    }
+
+    pub(crate) const fn allow_early_commit(&mut self, now: Instant) {
+        self.early_commit = now;
+    }
+
+    pub(crate) fn note_commit(&mut self, now: Instant) {
+        self.began = None;
+        // A task that has just started commits whenever it has caught up.
+        if now - self.started >= self.interval {
+            self.early_commit = now + self.interval;
+        }
+    }
+
+    pub(crate) fn is_due(&self, now: Instant, is_idle: bool) -> bool {
+        let is_early = is_idle && now >= self.early_commit;
+        self.began.is_some_and(|began| is_early || now - began >= self.interval)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::TopicPartition;
+
+    use super::*;
+
+    const TEN_SECONDS: CommitPolicy = CommitPolicy::Interval(Duration::from_secs(10));
+
+    /// In `pending`, `|` ends a transaction, and `+` needs the next entry.
+    fn next_batch(policy: CommitPolicy, pending: &str, is_open: bool) -> usize {
+        let entry = |item| Entry {
+            item,
+            is_boundary: item == '|',
+            ..Entry::boundary(TopicPartition::new("t", 0), 1)
+        };
+        let pending: Vec<_> = pending.chars().map(entry).collect();
+        policy.next_batch(&pending, is_open, |entry| entry.item == '+')
+    }
+
+    #[test]
+    fn a_transaction_is_split_only_if_it_fills_a_batch() {
+        let policy = CommitPolicy::EachBatch { records: 4 };
+        let cases = [("...", 0), ("|.|.|", 3), (".....|", 4), ("...++..", 6), ("...+", 0)];
+        for (pending, expected) in cases {
+            assert_eq!(next_batch(policy, pending, false), expected, "{pending}");
+        }
+        assert_eq!(next_batch(policy, "|.|", true), 1);
+        assert_eq!(next_batch(policy, "..", true), 0);
+        assert_eq!(next_batch(TEN_SECONDS, "..", false), 0);
+        assert_eq!(next_batch(TEN_SECONDS, "..", true), 2);
+    }
+
+    #[test]
+    fn after_its_first_interval_an_idle_writer_commits_once_per_interval() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut schedule = Schedule::new(TEN_SECONDS, start);
+        schedule.note_commit(at(1));
+        assert!(!schedule.is_due(at(2), true));
+        schedule.note_change(at(2));
+        assert!(schedule.is_due(at(3), true));
+        schedule.note_change(at(11));
+        assert!(!schedule.is_due(at(11), false));
+        assert!(schedule.is_due(at(12), false));
+
+        schedule.note_commit(at(12));
+        schedule.note_change(at(20));
+        assert!(!schedule.is_due(at(21), true));
+        assert!(schedule.is_due(at(22), true));
+        schedule.allow_early_commit(at(21));
+        assert!(schedule.is_due(at(21), true));
+    }
+}

@@ -1,0 +1,100 @@
+//! The state that the writer and the destination report to their task.
+
+use highwater_connector::{ConnectorError, Fact, SinkOffsets};
+use tokio::sync::watch;
+
+use crate::{ErrorCodes, Result};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Phase {
+    #[default]
+    Idle,
+    Writing,
+    Maintaining,
+    AwaitingCommit,
+    AwaitingRecords,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Progress {
+    /// The offsets that the target has confirmed.
+    pub(crate) committed: SinkOffsets,
+    pub(crate) transactions: u64,
+    /// A counter of the work that was done for records that are not committed yet.
+    pub(crate) steps: u64,
+    /// The number of queued messages whose entries are written, or wait for the rest of their
+    /// source transaction.
+    pub(crate) handled: u64,
+    pub(crate) phase: Phase,
+    pub(crate) failure: Option<ConnectorError>,
+    rows: u64,
+    facts: Vec<Fact>,
+}
+
+impl Progress {
+    /// Returns the phase of a writer to which the task has sent `queued` messages.
+    pub(crate) fn phase_after(&self, queued: u64) -> Phase {
+        let has_work = self.handled < queued && self.phase != Phase::Maintaining;
+        if has_work { Phase::Writing } else { self.phase }
+    }
+
+    pub(crate) fn activity(&self, queued: u64) -> String {
+        let phase = match self.phase_after(queued) {
+            Phase::Idle => "The target has all records that were read",
+            Phase::Writing => "Writing to the target",
+            Phase::Maintaining => "Checking and compacting the tables",
+            Phase::AwaitingCommit => "Collecting changes for the next commit",
+            Phase::AwaitingRecords => "Waiting for the rest of a source transaction",
+        };
+        format!("{phase}; {} rows written", self.rows)
+    }
+
+    pub(crate) fn facts(&self, duplicates: u64) -> Vec<Fact> {
+        let counts = [
+            ("rows_written", self.rows),
+            ("transactions", self.transactions),
+            ("duplicates_suppressed", duplicates),
+        ];
+        let counts = counts.into_iter().map(|(name, count)| (name, count.to_string()));
+        counts.chain(self.facts.iter().cloned()).collect()
+    }
+}
+
+/// A destination's access to the status of its task. Any thread may use it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Reporter {
+    pub(crate) progress: watch::Sender<Progress>,
+    pub(crate) errors: ErrorCodes,
+}
+
+impl Reporter {
+    /// Replaces the number of committed rows, and the sink's own counters and warnings.
+    pub fn publish(&self, rows: u64, facts: Vec<Fact>) {
+        self.progress.send_modify(|progress| {
+            progress.rows = rows;
+            progress.facts = facts;
+        });
+    }
+
+    /// Reports that a long call is making progress, so that the task does not count as stalled.
+    ///
+    /// # Errors
+    /// If the task has stopped. Work on another thread should then end.
+    pub fn step(&self) -> Result<()> {
+        self.progress.send_modify(|progress| progress.steps += 1);
+        match self.progress.is_closed() {
+            true => Err(self.errors.interrupted("the task has stopped")),
+            false => Ok(()),
+        }
+    }
+
+    /// Shows that the current call is checking or compacting tables.
+    pub fn maintaining(&self) {
+        self.enter(Phase::Maintaining);
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.progress.send_modify(|progress| progress.phase = phase);
+    }
+}

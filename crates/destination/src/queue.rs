@@ -1,0 +1,66 @@
+//! The queue from the task to its writer, which is bounded in bytes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::SinkRecord;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::timeout;
+
+use crate::Entry;
+use crate::policy::{BATCH_BYTES, MIN_RECORD_BYTES};
+
+/// The maximum time that the task waits for room, so that the worker keeps polling its group.
+const PUT_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) enum Message<T> {
+    /// Entries, with the permit that reserves their space in the queue.
+    Entries { entries: Vec<Entry<T>>, _room: Option<OwnedSemaphorePermit> },
+    /// A request to commit without waiting for the interval.
+    Drain,
+}
+
+pub(crate) type Messages<T> = mpsc::UnboundedReceiver<Message<T>>;
+
+pub(crate) struct Queue<T> {
+    sender: mpsc::UnboundedSender<Message<T>>,
+    /// The free space, with one permit per byte.
+    room: Arc<Semaphore>,
+    /// The number of messages so far.
+    pub(crate) sent: u64,
+}
+
+impl<T> Queue<T> {
+    pub(crate) fn new() -> (Self, Messages<T>) {
+        let (sender, messages) = mpsc::unbounded_channel();
+        (Self { sender, room: Arc::new(Semaphore::new(BATCH_BYTES)), sent: 0 }, messages)
+    }
+
+    /// Reserves space for the first few records, and returns their number. Returns `None` if the
+    /// queue stays full.
+    pub(crate) async fn reserve(
+        &self,
+        records: &[SinkRecord],
+    ) -> Option<(usize, OwnedSemaphorePermit)> {
+        let (mut count, mut bytes) = (0, 0);
+        while let Some(record) = records.get(count).filter(|_| bytes < BATCH_BYTES / 4) {
+            count += 1;
+            bytes += record.original.value.as_deref().map_or(0, <[u8]>::len).max(MIN_RECORD_BYTES);
+        }
+        let room = Arc::clone(&self.room).acquire_many_owned(bytes.min(BATCH_BYTES) as u32);
+        Some((count, timeout(PUT_TIMEOUT, room).await.ok()?.ok()?))
+    }
+
+    pub(crate) fn push(&mut self, entries: Vec<Entry<T>>, room: Option<OwnedSemaphorePermit>) {
+        // An empty message would restart the timeout of an open transaction.
+        if !entries.is_empty() {
+            self.send(Message::Entries { entries, _room: room });
+        }
+    }
+
+    pub(crate) fn send(&mut self, message: Message<T>) {
+        self.sent += 1;
+        // A writer that has ended has reported its failure.
+        let _ = self.sender.send(message);
+    }
+}

@@ -1,0 +1,105 @@
+//! The work between two commits, and the checkpoints that cover it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use highwater_cdc::apply::Applied;
+use highwater_connector::{SinkContext, TopicPartition};
+use tokio::time::Instant;
+
+use crate::policy::Schedule;
+use crate::{CommitPolicy, Destination, Entry, Reporter, Result};
+
+/// The state of the batches that a destination has written since its last commit.
+#[non_exhaustive]
+pub struct Round {
+    checkpoints: BTreeMap<TopicPartition, Applied>,
+    /// The partitions whose checkpoints the next commit stores.
+    changed: BTreeSet<TopicPartition>,
+    is_open: bool,
+    schedule: Schedule,
+    context: Arc<dyn SinkContext>,
+    reporter: Reporter,
+}
+
+impl Round {
+    pub(crate) fn new(
+        checkpoints: BTreeMap<TopicPartition, Applied>,
+        policy: CommitPolicy,
+        context: Arc<dyn SinkContext>,
+        reporter: Reporter,
+    ) -> Self {
+        let stored =
+            checkpoints.iter().filter_map(|(at, applied)| Some((at.clone(), applied.next_offset?)));
+        reporter.progress.send_modify(|progress| progress.committed = stored.collect());
+        let schedule = Schedule::new(policy, Instant::now());
+        Self { checkpoints, changed: BTreeSet::new(), is_open: false, schedule, context, reporter }
+    }
+
+    /// Returns each partition's position after the written batches.
+    pub const fn checkpoints(&self) -> &BTreeMap<TopicPartition, Applied> {
+        &self.checkpoints
+    }
+
+    /// Returns the partitions whose checkpoints the next commit must store.
+    pub const fn changed(&self) -> &BTreeSet<TopicPartition> {
+        &self.changed
+    }
+
+    /// Returns true if only the first part of a large source transaction has been written.
+    pub const fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// Records a change that no record caused, so that a commit follows.
+    pub fn note_change(&mut self) {
+        self.changed.extend(self.checkpoints.keys().cloned());
+        self.schedule.note_change(Instant::now());
+    }
+
+    /// Lets the round commit as soon as no more records arrive, even within its interval.
+    pub fn allow_early_commit(&mut self) {
+        self.schedule.allow_early_commit(Instant::now());
+    }
+
+    /// Commits now, even within a source transaction. A destination calls this only if it cannot
+    /// wait, as before a statement that would commit rows without their checkpoint.
+    ///
+    /// # Errors
+    /// If a dead letter cannot be stored, or the commit fails.
+    pub async fn commit(&mut self, destination: &mut impl Destination) -> Result<()> {
+        // A record is not read again once a checkpoint has passed it.
+        self.context.flush_reports().await?;
+        destination.commit(self).await?;
+        self.is_open = false;
+        self.schedule.note_commit(Instant::now());
+        let stored = std::mem::take(&mut self.changed).into_iter().filter_map(|partition| {
+            let offset = self.checkpoints.get(&partition)?.next_offset?;
+            Some((partition, offset))
+        });
+        self.reporter.progress.send_modify(|progress| {
+            progress.transactions += 1;
+            progress.committed.extend(stored);
+        });
+        Ok(())
+    }
+
+    /// Moves the checkpoints past a written batch.
+    pub(crate) fn advance<T>(&mut self, batch: &[Entry<T>]) {
+        let Some(last) = batch.last() else { return };
+        for entries in batch.chunk_by(|a, b| a.record.from == b.record.from) {
+            let partition = &entries[0].record.from;
+            let Some(applied) = self.checkpoints.get_mut(partition) else { continue };
+            for Entry { record, hw, .. } in entries {
+                applied.advance(record, hw.as_ref());
+            }
+            self.changed.insert(partition.clone());
+        }
+        self.is_open = !last.is_boundary;
+        self.schedule.note_change(Instant::now());
+    }
+
+    pub(crate) fn is_due(&self, is_idle: bool) -> bool {
+        self.schedule.is_due(Instant::now(), is_idle)
+    }
+}

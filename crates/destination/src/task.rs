@@ -1,0 +1,239 @@
+//! The task that the worker calls: it claims partitions, decodes records and queues them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::apply::PartitionState;
+use highwater_connector::{
+    Begin, Fact, Hw, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
+    SinkTask, TopicPartition,
+};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use crate::progress::{Phase, Progress};
+use crate::queue::{Message, Queue};
+use crate::sequencer::Sequencer;
+use crate::writer::Writer;
+use crate::{Claim, Reader, Reporter, Result, Round, Store};
+
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The background writer, its queue, and the state of the assigned partitions. A failure or a
+/// rebalance ends the run.
+struct Run<T> {
+    sequencer: Sequencer,
+    queue: Queue<T>,
+    writer: JoinHandle<()>,
+    /// Each run has its own channel, so that a late report cannot reach the next run.
+    progress: watch::Receiver<Progress>,
+    /// Whether the worker has more records than fit into the queue. If so, a commit that is waiting
+    /// for the second half of a primary key change keeps waiting.
+    has_backlog: bool,
+    end_offset: Option<i64>,
+}
+
+impl<T> Drop for Run<T> {
+    /// Aborts the writer, which drops the destination with its uncommitted work.
+    fn drop(&mut self) {
+        self.writer.abort();
+    }
+}
+
+/// The sink task that applies records to a [`Store`], so that each change takes effect once.
+#[non_exhaustive]
+pub struct ApplyTask<S: Store> {
+    store: S,
+    context: Option<Arc<dyn SinkContext>>,
+    reader: Option<S::Reader>,
+    run: Option<Run<<S::Reader as Reader>::Item>>,
+    /// The progress of earlier runs, under [`Store::KEEPS_STATUS`].
+    earlier: Option<Progress>,
+    earlier_duplicates: u64,
+}
+
+impl<S: Store> ApplyTask<S> {
+    /// Creates a task without connecting.
+    pub fn new(store: S) -> Self {
+        let earlier = S::KEEPS_STATUS.then(Progress::default);
+        Self { store, context: None, reader: None, run: None, earlier, earlier_duplicates: 0 }
+    }
+
+    fn end_run(&mut self) {
+        if let (Some(run), Some(earlier)) = (self.run.take(), &mut self.earlier) {
+            earlier.clone_from(&run.progress.borrow());
+            earlier.handled = 0;
+            earlier.phase = Phase::Idle;
+            self.earlier_duplicates += run.sequencer.duplicates;
+        }
+    }
+
+    fn state(&self, partition: &TopicPartition) -> Option<&PartitionState> {
+        self.run.as_ref()?.sequencer.state(partition)
+    }
+
+    fn queued(&self) -> u64 {
+        self.run.as_ref().map_or(0, |run| run.queue.sent)
+    }
+
+    fn read_progress<T>(&self, read: impl FnOnce(&Progress) -> T) -> Option<T> {
+        match &self.run {
+            Some(run) => Some(read(&run.progress.borrow())),
+            None => self.earlier.as_ref().map(read),
+        }
+    }
+}
+
+#[async_trait]
+impl<S: Store> SinkTask for ApplyTask<S> {
+    async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
+        self.reader = Some(self.store.connect(&context).await?);
+        self.context = Some(context);
+        Ok(())
+    }
+
+    async fn open(&mut self, partitions: &SinkOffsets) -> Result<()> {
+        let Some(context) = self.context.clone().filter(|_| !partitions.is_empty()) else {
+            return Ok(());
+        };
+        // The group revokes all partitions before it assigns any.
+        self.end_run();
+        let (reports, progress) = watch::channel(self.earlier.clone().unwrap_or_default());
+        let reporter = Reporter { progress: reports, errors: S::ERRORS };
+        let partitions: Vec<_> = partitions.keys().cloned().collect();
+        let Claim { destination, checkpoints, recreated, end_offset } =
+            self.store.claim(&context, &partitions, reporter.clone()).await?;
+        for (partition, applied) in &checkpoints {
+            let start = applied.resume_offset();
+            if start.is_some() || recreated.contains(partition) || !self.store.trusts_group() {
+                context.rewind(partition, start.unwrap_or(0));
+            }
+        }
+        let policy = self.store.policy();
+        let sequencer = Sequencer::new(&checkpoints, policy, S::ERRORS);
+        let round = Round::new(checkpoints, policy, context, reporter.clone());
+        let (queue, messages) = Queue::new();
+        let writer =
+            tokio::spawn(Writer::new(destination, policy, round, reporter, messages).run());
+        self.run = Some(Run { sequencer, queue, writer, progress, has_backlog: false, end_offset });
+        Ok(())
+    }
+
+    fn begin(&self, partition: &TopicPartition) -> Begin {
+        let state = self.state(partition).filter(|_| !self.store.trusts_group());
+        state.map_or(Begin::Earliest, PartitionState::begin)
+    }
+
+    fn passed_transaction(&mut self, partition: &TopicPartition, hw: &Hw) {
+        if let Some(run) = &mut self.run {
+            run.queue.push(Vec::from_iter(run.sequencer.pass_end(partition, hw)), None);
+        }
+    }
+
+    fn reads_raw(&self, record: &LogRecord) -> bool {
+        S::Reader::reads_raw(record)
+    }
+
+    fn skipped(&mut self, record: &LogRecord) {
+        if let Some(run) = &mut self.run {
+            run.sequencer.skip(record);
+        }
+    }
+
+    fn moved(&mut self, partition: &TopicPartition, from: i64, to: i64) -> Result<()> {
+        let Some(state) = self.state(partition) else { return Ok(()) };
+        state.check_move(partition, from, to).map_err(|lost| S::ERRORS.position_lost(lost))
+    }
+
+    async fn put(&mut self, mut records: &[SinkRecord]) -> Result<usize> {
+        let (Some(run), Some(reader)) = (&mut self.run, &mut self.reader) else { return Ok(0) };
+        if let Some(end) = run.end_offset {
+            records = &records[..records.partition_point(|record| record.original.offset < end)];
+            if records.is_empty() {
+                return Ok(0);
+            }
+        }
+        run.has_backlog = true;
+        let Some((count, room)) = run.queue.reserve(records).await else { return Ok(0) };
+        let mut entries = Vec::with_capacity(count);
+        let mut accepted = Ok(count);
+        for (at, record) in records[..count].iter().enumerate() {
+            if let Err(error) = run.sequencer.admit(reader, record, &mut entries).await {
+                // An error means that nothing was accepted. The worker offers this record again.
+                accepted = if at == 0 { Err(error) } else { Ok(at) };
+                break;
+            }
+        }
+        run.has_backlog = accepted.as_ref().is_ok_and(|count| *count < records.len());
+        run.queue.push(entries, Some(room));
+        accepted
+    }
+
+    async fn pre_commit(&mut self, accepted: &SinkOffsets) -> Result<SinkOffsets> {
+        let Some(run) = &mut self.run else { return Ok(SinkOffsets::new()) };
+        let mut entries = Vec::new();
+        if !run.has_backlog {
+            entries.extend(run.sequencer.release_delete());
+        }
+        entries.extend(run.sequencer.pass_offsets(accepted));
+        run.queue.push(entries, None);
+        let progress = run.progress.borrow();
+        let durable = |(at, offset): (&TopicPartition, &i64)| {
+            Some((at.clone(), *offset.min(progress.committed.get(at)?)))
+        };
+        Ok(accepted.iter().filter_map(durable).collect())
+    }
+
+    fn trouble(&self) -> Option<SinkFailure> {
+        // A writer reports its failure before it ends, so the end must be read first.
+        let ended = self.run.as_ref().filter(|run| run.writer.is_finished());
+        let ended = ended.map(|_| S::ERRORS.interrupted("the writer ended unexpectedly"));
+        self.read_progress(|progress| progress.failure.clone())?.or(ended).map(SinkFailure::Failed)
+    }
+
+    fn progress(&self, _accepted: &SinkOffsets) -> Option<SinkProgress> {
+        self.read_progress(|progress| SinkProgress {
+            confirmed: progress.committed.clone(),
+            unconfirmed: None,
+            steps: progress.steps,
+            is_holding: matches!(
+                progress.phase_after(self.queued()),
+                Phase::AwaitingCommit | Phase::AwaitingRecords
+            ),
+        })
+    }
+
+    async fn drain(&mut self, _partitions: &[TopicPartition]) {
+        let Some(run) = &mut self.run else { return };
+        if !self.store.policy().holds_locks() {
+            run.queue.send(Message::Drain);
+        }
+        let queued = run.queue.sent;
+        let is_done =
+            |progress: &Progress| progress.handled >= queued || progress.failure.is_some();
+        // The next task applies whatever is not committed in time.
+        let _ = timeout(DRAIN_TIMEOUT, run.progress.wait_for(is_done)).await;
+    }
+
+    async fn close(&mut self, _partitions: &[TopicPartition]) {
+        self.end_run();
+    }
+
+    async fn stop(&mut self) {
+        self.end_run();
+        self.store.disconnect();
+    }
+
+    fn activity(&self) -> String {
+        self.read_progress(|progress| progress.activity(self.queued()))
+            .unwrap_or_else(|| "The task has no partition".to_owned())
+    }
+
+    fn facts(&self) -> Vec<Fact> {
+        let duplicates = self.run.as_ref().map_or(0, |run| run.sequencer.duplicates);
+        self.read_progress(|progress| progress.facts(self.earlier_duplicates + duplicates))
+            .unwrap_or_default()
+    }
+}

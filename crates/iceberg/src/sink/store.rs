@@ -1,0 +1,126 @@
+//! Connects to the catalog, and claims the ledger.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_connector::{CONNECTOR_NAME, SinkContext, TopicPartition};
+use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
+use tokio::runtime::Handle;
+
+use super::apply::Applier;
+use super::destination::LakeDestination;
+use super::errors::{ERRORS, NOT_A_TRAIL, Result, interrupted, not_a_trail, stop};
+use super::lake::Lake;
+use super::reader::RawReader;
+use super::writer::Writer;
+use crate::settings::Settings;
+
+pub(crate) struct IcebergStore {
+    settings: Arc<Settings>,
+}
+
+impl IcebergStore {
+    pub(crate) fn new(settings: Settings) -> Self {
+        Self { settings: Arc::new(settings) }
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| interrupted(error.to_string()))?
+}
+
+/// Stores the offset that an operator has set or deleted.
+pub(crate) async fn move_offset(
+    settings: Settings,
+    wanted: BTreeMap<TopicPartition, Option<i64>>,
+) -> Result<()> {
+    blocking(move || {
+        let mut state = Lake::connect(Arc::new(settings))?.state;
+        for (partition, offset) in wanted {
+            if offset.is_none()
+                || state.ledger.topic.as_deref().is_none_or(|topic| *topic == *partition.topic)
+            {
+                state.ledger.move_to(offset);
+            }
+        }
+        state.commit()
+    })
+    .await
+}
+
+fn claim(
+    settings: Arc<Settings>,
+    context: &dyn SinkContext,
+    partition: &TopicPartition,
+) -> Result<Lake> {
+    let mut lake = Lake::connect(settings)?;
+    let ledger = &mut lake.state.ledger;
+    let other = ledger
+        .topic
+        .replace(partition.topic.to_string())
+        .filter(|topic| **topic != *partition.topic);
+    if let Some(other) = other.filter(|_| ledger.next_offset.is_some()) {
+        let what = format!(
+            "the tables are a copy of topic {other}, so they cannot also follow {}",
+            partition.topic
+        );
+        let remedy = format!(
+            "create one sink for each trail; or change to this one: highwater connector stop {CONNECTOR_NAME}; \
+             highwater offsets delete {CONNECTOR_NAME}; highwater connector resume {CONNECTOR_NAME}"
+        );
+        return Err(stop(NOT_A_TRAIL, what, remedy));
+    }
+    let mut applied = ledger.applied();
+    if Handle::current().block_on(applied.identify_topic(context, partition))? {
+        ledger.begin_pass();
+    }
+    ledger.set_applied(&applied);
+    lake.claim().map(|()| lake)
+}
+
+#[async_trait]
+impl Store for IcebergStore {
+    type Reader = RawReader;
+    type Destination = LakeDestination;
+
+    const ERRORS: ErrorCodes = ERRORS;
+
+    fn policy(&self) -> CommitPolicy {
+        CommitPolicy::Interval(self.settings.interval)
+    }
+
+    async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<RawReader> {
+        // This reports a wrong login even if the topic does not exist yet.
+        let settings = Arc::clone(&self.settings);
+        blocking(move || Ok(settings.target.connect()?.peek(&settings.state_table()).map(drop)?))
+            .await?;
+        Ok(RawReader::default())
+    }
+
+    async fn claim(
+        &mut self,
+        context: &Arc<dyn SinkContext>,
+        partitions: &[TopicPartition],
+        reporter: Reporter,
+    ) -> Result<Claim<LakeDestination>> {
+        let partition =
+            partitions.last().ok_or_else(|| interrupted("the task has no partition"))?;
+        if partitions.len() > 1 || partition.partition != 0 {
+            return Err(not_a_trail(format!(
+                "the sink reads only one partition, but {partition} is a further one"
+            )));
+        }
+        let (settings, shared, claimed) =
+            (Arc::clone(&self.settings), Arc::clone(context), partition.clone());
+        let lake = blocking(move || claim(settings, &*shared, &claimed)).await?;
+        let checkpoints = [(partition.clone(), lake.state.ledger.applied())].into();
+        let writer =
+            Writer::new(Applier::new(lake, Arc::clone(context), Handle::current()), reporter);
+        let destination =
+            LakeDestination::start(writer, partition.clone(), self.settings.interval)?;
+        Ok(Claim::new(destination, checkpoints))
+    }
+}

@@ -1,0 +1,75 @@
+//! The destinations' conformance suite, on a lake in a folder.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use highwater_connector::{AllowedPaths, SinkConnector as _};
+use highwater_destination::conformance::{self, Scenario, Subject};
+use tempfile::TempDir;
+
+use super::IcebergStore;
+use crate::{Allowed, IcebergSink, Inspector, TargetUrl};
+
+struct Folder {
+    root: TempDir,
+    /// Each run has its own lake, because the last writer's thread may still be ending.
+    runs: u32,
+}
+
+impl Folder {
+    fn new() -> Self {
+        Self { root: TempDir::new().unwrap(), runs: 0 }
+    }
+
+    fn lake(&self) -> PathBuf {
+        self.root.path().join(self.runs.to_string())
+    }
+
+    fn config(&self) -> BTreeMap<String, String> {
+        BTreeMap::from([
+            ("iceberg.warehouse".to_owned(), self.lake().display().to_string()),
+            ("iceberg.commit.interval.ms".to_owned(), "0".to_owned()),
+        ])
+    }
+}
+
+impl Subject for Folder {
+    type Store = IcebergStore;
+
+    async fn reset(&mut self) {
+        self.runs += 1;
+        std::fs::create_dir(self.lake()).unwrap();
+    }
+
+    fn store(&self) -> IcebergStore {
+        let paths = AllowedPaths::new("worker.allowed_paths", [self.root.path().to_owned()]);
+        let sink = IcebergSink::new(Allowed::new(paths, |_| Err("is not allowed".to_owned())))
+            .with_cache(self.root.path().join("cache"));
+        let mut settings =
+            sink.settings(&sink.config().parse(&self.config(), &[]).unwrap()).unwrap();
+        settings.connector = "copy".to_owned();
+        IcebergStore::new(settings)
+    }
+
+    async fn notes(&mut self, table: &str) -> Vec<String> {
+        let url = TargetUrl::parse(&format!("iceberg:{}", self.lake().display())).unwrap();
+        let lake = Inspector::open(&url, &self.config()).unwrap();
+        let table = format!("public.{table}");
+        let mut notes = Vec::new();
+        if lake.table(&table).unwrap().is_some() {
+            lake.scan(&table, &["note"], &mut |row| notes.extend(row.into_iter().flatten()))
+                .unwrap();
+        }
+        notes
+    }
+}
+
+#[tokio::test]
+async fn a_folder_passes_every_scenario() {
+    conformance::run(&mut Folder::new()).await;
+}
+
+#[tokio::test]
+async fn a_folder_survives_a_crash_at_every_call() {
+    conformance::crash_at_every_call(&mut Folder::new(), Scenario::Repeats).await;
+}

@@ -1,0 +1,60 @@
+//! Decodes records into the items that the writer applies.
+
+use std::sync::Arc;
+
+use highwater_connector::{ConnectorError, Hw, LogRecord, SinkContext, SinkRecord};
+use highwater_destination::{Decoded, Reader};
+
+use super::Item;
+use crate::error::code;
+use crate::record::{Decoder, key_change};
+use crate::settings::Settings;
+
+pub(crate) struct SqlReader {
+    settings: Arc<Settings>,
+    context: Arc<dyn SinkContext>,
+    decoder: Decoder,
+}
+
+impl SqlReader {
+    pub(super) fn new(settings: Arc<Settings>, context: Arc<dyn SinkContext>) -> Self {
+        Self { settings, context, decoder: Decoder::default() }
+    }
+}
+
+impl Reader for SqlReader {
+    type Item = Item;
+
+    fn reads_raw(record: &LogRecord) -> bool {
+        Decoder::reads_raw(record)
+    }
+
+    fn start_generation(&mut self) {
+        self.decoder = Decoder::default();
+    }
+
+    async fn read(
+        &mut self,
+        record: &SinkRecord,
+        hw: Option<&Hw>,
+    ) -> Result<Decoded<Item>, ConnectorError> {
+        let outcome = self.decoder.decode((&self.settings, &*self.context), record, hw).await;
+        let mut decoded =
+            Decoded::new(Item { key_change: key_change(record, hw), ..Item::default() });
+        decoded.is_key_change = decoded.item.key_change.is_some();
+        match outcome {
+            Ok(read) => {
+                decoded.is_trail = Some(read.is_trail);
+                decoded.is_delete = read.is_delete;
+                decoded.item.change = read.change;
+                decoded.item.parent_change = read.parent_change;
+            }
+            Err(error) if error.code == code::RECORD => {
+                decoded.is_trail = None;
+                decoded.item.problem = Some(Box::new(error));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(decoded)
+    }
+}
