@@ -117,7 +117,7 @@ impl SinkConnector for SqlSinkConnector {
         config: &Config,
         wanted: &BTreeMap<TopicPartition, Option<i64>>,
     ) -> Result<(), ConnectorError> {
-        Target::connect(&self.settings(config)?).await?.move_checkpoints(wanted).await
+        Ok(Target::connect(&self.settings(config)?).await?.move_checkpoints(wanted).await?)
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {

@@ -1,4 +1,7 @@
-//! The sink's error codes, and the errors that several parts share.
+//! The sink's error type and codes, and the errors that several parts share.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
 
 use highwater_cdc::apply::PositionLost;
 use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
@@ -16,7 +19,92 @@ pub mod code {
     pub const POSITION_LOST: &str = "SQL_SINK_POSITION_LOST";
 }
 
-pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = SinkError> = std::result::Result<T, E>;
+
+/// The reason for an error, where the sink acts on it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Cause {
+    /// A unique index or an exclusion constraint was violated.
+    Unique,
+    /// A MySQL upsert would have overwritten a row with another key. The index is not known.
+    OtherRow,
+    ForeignKey,
+    /// A foreign key's `RESTRICT` action failed.
+    Restrict,
+    NotNull,
+    /// A check constraint was violated, or no partition takes the row.
+    Check,
+    /// The sink found that a column cannot store a value exactly.
+    Unfit {
+        column: String,
+    },
+    /// An object, such as a primary key or a partition, already exists.
+    DuplicateObject,
+    WrongObjectType,
+    /// Another object, such as a view, may depend on the altered column.
+    DependentObjects,
+    /// The changes must be written in smaller groups.
+    MustSplit,
+    Other,
+}
+
+/// An error with the data for the sink's decisions. It dereferences to the operator's report, whose
+/// sentences no decision may read.
+#[derive(Clone, Debug)]
+pub(crate) struct SinkError {
+    report: Box<ConnectorError>,
+    pub(crate) cause: Cause,
+    /// The target's own words, which can name a constraint or a column, and can quote values. Empty
+    /// for other errors.
+    pub(crate) server_message: String,
+}
+
+impl SinkError {
+    pub(crate) fn caused_by(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    pub(crate) fn with_server_message(self, server_message: String) -> Self {
+        Self { server_message, ..self }
+    }
+
+    pub(crate) fn with_remedy(mut self, remedy: String) -> Self {
+        self.remedy = remedy;
+        self
+    }
+}
+
+impl From<ConnectorError> for SinkError {
+    fn from(report: ConnectorError) -> Self {
+        Self { report: Box::new(report), cause: Cause::Other, server_message: String::new() }
+    }
+}
+
+impl From<SinkError> for ConnectorError {
+    fn from(error: SinkError) -> Self {
+        *error.report
+    }
+}
+
+impl Deref for SinkError {
+    type Target = ConnectorError;
+
+    fn deref(&self) -> &ConnectorError {
+        &self.report
+    }
+}
+
+impl DerefMut for SinkError {
+    fn deref_mut(&mut self) -> &mut ConnectorError {
+        &mut self.report
+    }
+}
+
+impl fmt::Display for SinkError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.report.fmt(f)
+    }
+}
 
 const KEPT: &str = "all records in the log, and the target's rows with their checkpoint";
 
@@ -26,12 +114,12 @@ pub(crate) fn stop(
     code: &'static str,
     what: impl Into<String>,
     remedy: impl Into<String>,
-) -> ConnectorError {
-    ConnectorError::stop(code, ErrorKind::Sink, what, remedy).keeping(KEPT)
+) -> SinkError {
+    ConnectorError::stop(code, ErrorKind::Sink, what, remedy).keeping(KEPT).into()
 }
 
-pub(crate) fn retry(code: &'static str, what: impl Into<String>) -> ConnectorError {
-    ConnectorError::again(code, ErrorKind::Sink, what).keeping(KEPT)
+pub(crate) fn retry(code: &'static str, what: impl Into<String>) -> SinkError {
+    ConnectorError::again(code, ErrorKind::Sink, what).keeping(KEPT).into()
 }
 
 /// Returns the `highwater connector patch` command that changes a setting, for use as an error's
@@ -41,21 +129,21 @@ pub(crate) fn patch(setting: &str) -> String {
 }
 
 /// Returns the error for a record that cannot be read or written. `errors.tolerance` applies to it.
-pub(crate) fn bad_record(what: impl Into<String>) -> ConnectorError {
+pub(crate) fn bad_record(what: impl Into<String>) -> SinkError {
     let remedy =
         format!("fix the target table, then run highwater connector restart {CONNECTOR_NAME}");
-    ConnectorError { kind: ErrorKind::Data, ..stop(code::RECORD, what, remedy) }
+    ConnectorError::stop(code::RECORD, ErrorKind::Data, what, remedy).keeping(KEPT).into()
 }
 
 /// Returns the error for a record that the sink cannot decode with the configured converters,
 /// transforms and primary key settings.
-pub(crate) fn unreadable(what: impl Into<String>) -> ConnectorError {
+pub(crate) fn unreadable(what: impl Into<String>) -> SinkError {
     let remedy = "correct the connector's converters, transforms and primary.key settings";
-    ConnectorError { remedy: remedy.to_owned(), ..bad_record(what) }
+    bad_record(what).with_remedy(remedy.to_owned())
 }
 
 /// Returns the error for a position that is no longer in the topic's log, as when retention has
 /// deleted records that were not yet applied.
-pub(crate) fn position_lost(lost: PositionLost) -> ConnectorError {
-    ERRORS.position_lost(lost)
+pub(crate) fn position_lost(lost: PositionLost) -> SinkError {
+    ERRORS.position_lost(lost).into()
 }

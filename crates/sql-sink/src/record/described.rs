@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
-use highwater_connector::{Cascade, Column, ConnectorError, TableDescription, TableIdentity};
+use highwater_connector::{Cascade, Column, TableDescription, TableIdentity};
 
 use super::identity::{Bound, Identity, Level, Membership, Partition, description_before};
 use super::naming::SourceNames;
 use super::shape::Fields;
 use super::{Cascades, ForeignKey, Provenance, Shape};
-use crate::error::{Result, code, stop};
+use crate::error::{Result, SinkError, code, stop};
 use crate::settings::{Evolution, KeyMode, Settings, WriteMode};
 use crate::types::{ColumnType, Engine, Origin, SqlType, dialect_of};
 
@@ -241,7 +241,7 @@ impl Described<'_> {
 
 /// Returns the error for a column rename in which `field.include.list` or `field.exclude.list`
 /// selects only one of the old and new names.
-fn one_name_listed(table: &str, from: &str, to: &str) -> ConnectorError {
+fn one_name_listed(table: &str, from: &str, to: &str) -> SinkError {
     let what = match from == to {
         true => format!(
             "the source has renamed a table to {table}, and a field list has column {to} for only one of its topics"

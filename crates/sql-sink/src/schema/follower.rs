@@ -5,14 +5,14 @@
 
 use std::time::{Duration, Instant};
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::Retry;
 
 use super::model::Catalog;
 use super::reader::Reader;
 use super::reconcile::{Scope, reconcile};
 use super::runner::Runner;
 use super::{Level, Reason, read_only};
-use crate::error::{Result, code};
+use crate::error::{Result, SinkError, code};
 use crate::settings::Settings;
 use crate::target::Target;
 
@@ -129,7 +129,7 @@ impl Follower {
         Ok(runner.successes > 0)
     }
 
-    fn note_failure(&mut self, connector: &str, error: &ConnectorError) {
+    fn note_failure(&mut self, connector: &str, error: &SinkError) {
         let what = &error.what;
         tracing::warn!(connector, error = what, "the target's schema cannot follow the source's");
         self.is_refused = error.code == code::LOGIN;

@@ -5,7 +5,6 @@
 //! comparison of the catalogs recreates the object if the source still has it.
 
 use highwater_connector::Retry;
-use highwater_connector::text::show_row_data;
 
 use super::changes::{Change, Created, Editor};
 use super::model::{Catalog, Column, Object, ObjectKind, Table};
@@ -14,15 +13,12 @@ use super::store::Store;
 use super::text::mentions;
 use super::wanted::plain;
 use super::{Level, target_catalog};
-use crate::error::Result;
+use crate::error::{Cause, Result, SinkError};
 use crate::record::{Cell, TableName};
 use crate::settings::Settings;
 use crate::sql::{Dialect as _, literal};
 use crate::target::Target;
 use crate::types::Engine;
-
-/// Substrings that identify an error message about a NULL value in a NOT NULL column.
-const NULL_ERRORS: [&str; 4] = ["SQLSTATE 23502", "it is NULL", "error 1048", "error 1364"];
 
 /// A finder of the objects, such as constraints, that block a write or a schema change on one
 /// target table.
@@ -39,6 +35,15 @@ pub(crate) struct Obstacles<'a> {
 
 fn statements(changes: impl IntoIterator<Item = Change>) -> Vec<String> {
     changes.into_iter().map(|change| change.sql()).collect()
+}
+
+/// Returns true if `error` is about the column `name`. MySQL names it only in its message.
+fn names_column(error: &SinkError, name: &str) -> bool {
+    if let Cause::Unfit { column } = &error.cause {
+        return column == name;
+    }
+    let quoted = [format!("'{name}'"), format!(".{name}`"), format!("`{name}`")];
+    quoted.iter().any(|part| error.server_message.contains(part))
 }
 
 impl<'a> Obstacles<'a> {
@@ -95,17 +100,17 @@ impl<'a> Obstacles<'a> {
     pub(crate) async fn of_row(
         &mut self,
         cells: &[(&str, &Cell)],
-        error: &str,
+        error: &SinkError,
     ) -> Result<Vec<String>> {
-        let (error, engine) = (show_row_data(error), self.catalog.engine);
-        let is_about_null = NULL_ERRORS.iter().any(|part| error.contains(part));
+        let engine = self.catalog.engine;
+        let is_about_null = error.cause == Cause::NotNull;
         // The guard of a MySQL upsert cannot name the index.
-        let is_about_any_key = error.contains("same value in a unique index");
+        let is_about_any_key = error.cause == Cause::OtherRow;
         let is_named = |object: &&Object| {
-            mentions(&error, &object.name) || is_about_any_key && object.kind == ObjectKind::Unique
+            mentions(&error.server_message, &object.name)
+                || is_about_any_key && object.kind == ObjectKind::Unique
         };
-        let is_about_object = !error.contains("does not fit column") && !is_about_null;
-        let named = self.own_objects().filter(is_named).filter(|_| is_about_object);
+        let named = self.own_objects().filter(is_named).filter(|_| !is_about_null);
         let mut found = statements(named.map(|object| self.editor().drop_object(object)));
         let has_object = !found.is_empty();
         for old in self.table.columns.clone() {
@@ -114,14 +119,7 @@ impl<'a> Obstacles<'a> {
                 .find(|(name, _)| *name == old.name)
                 .map_or(&Cell::Missing, |(_, cell)| *cell);
             let is_key = self.table.key.contains(&old.name);
-            let is_named = [
-                format!("column {} (", old.name),
-                format!("'{}'", old.name),
-                format!(".{}`", old.name),
-                format!("`{}`", old.name),
-            ]
-            .iter()
-            .any(|part| error.contains(part));
+            let is_named = names_column(error, &old.name);
             let has_own_collation =
                 !["", self.catalog.exact_collation()].contains(&&*old.collation);
             let is_unfit = match engine {

@@ -6,7 +6,7 @@ use highwater_database::{Cause, ReadOnlySession, TextRows};
 
 use super::model::{Catalog, Other, Table};
 use super::{read_mysql, read_postgres};
-use crate::error::{Result, code, retry, stop};
+use crate::error::{Result, SinkError, code, retry, stop};
 use crate::record::TableName;
 use crate::target::Target;
 use crate::types::Engine;
@@ -94,10 +94,8 @@ impl Reader<'_> {
     }
 }
 
-/// Converts a database error from reading a catalog to a `ConnectorError`.
-pub(super) fn unreadable_catalog(
-    error: highwater_database::Error,
-) -> highwater_connector::ConnectorError {
+/// Converts a database error from reading a catalog to a `SinkError`.
+pub(super) fn unreadable_catalog(error: highwater_database::Error) -> SinkError {
     let what = format!("the definitions cannot be read: {}", error.what);
     match error.cause {
         Cause::Connection => retry(code::CONNECTION, what),

@@ -15,7 +15,7 @@ use super::runner::Runner;
 use super::store::Managed;
 use super::wanted::{Translator, Wanted};
 use super::{Level, obstacles, target_catalog};
-use crate::error::Result;
+use crate::error::{Cause, Result};
 use crate::record::TableName;
 use crate::settings::{Settings, WriteMode};
 
@@ -235,9 +235,7 @@ async fn apply_group<'a>(
     for change in group {
         let sql = change.sql();
         let mut error = runner.attempt(&sql, None).await?;
-        let is_blocked = error.as_ref().is_some_and(|error| {
-            ["SQLSTATE 0A000", "SQLSTATE 2BP01"].iter().any(|code| error.what.contains(code))
-        });
+        let is_blocked = error.as_ref().is_some_and(|error| error.cause == Cause::DependentObjects);
         if let Some(column) = change.column.as_deref().filter(|_| is_blocked) {
             let drops = obstacles::dependents(&mut runner.store(), table, Some(&[column])).await?;
             if !drops.is_empty() {

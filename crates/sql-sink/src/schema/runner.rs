@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use highwater_connector::text::show_row_data;
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::Retry;
 
 use super::changes::Change;
 use super::model::{Omission, Reason};
 use super::store::Store;
-use crate::error::{Result, code};
+use crate::error::{Cause, Result, SinkError, code};
 use crate::settings::Settings;
 use crate::sql::literal;
 use crate::target::Target;
@@ -23,20 +22,6 @@ const SQL_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_Z
 const ATTEMPTS: u32 = 3;
 
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The error codes which report that an object, such as a primary key or a partition, already
-/// exists.
-const DUPLICATE: [&str; 9] = [
-    "SQLSTATE 42P06",
-    "SQLSTATE 42P07",
-    "SQLSTATE 42710",
-    "SQLSTATE 42723",
-    "SQLSTATE 42P16",
-    "SQLSTATE 55000",
-    "error 1050:",
-    "error 1304:",
-    "error 1359:",
-];
 
 /// Runs one DDL statement in the target. The statement is in the syntax that the source's catalog
 /// prints.
@@ -128,7 +113,7 @@ impl<'a> Runner<'a> {
         &mut self,
         sql: &str,
         sql_mode: Option<&str>,
-    ) -> Result<Option<ConnectorError>> {
+    ) -> Result<Option<SinkError>> {
         tracing::info!(
             connector = self.settings.connector,
             sql,
@@ -150,7 +135,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    pub(super) fn reject(&mut self, change: &Change, error: &ConnectorError) {
+    pub(super) fn reject(&mut self, change: &Change, error: &SinkError) {
         self.rejected.push(change.clone().omitted(Reason::Rejected(error.what.clone())));
     }
 
@@ -177,11 +162,9 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn is_duplicate(change: &Change, error: &ConnectorError) -> bool {
-    let what = show_row_data(&error.what);
+fn is_duplicate(change: &Change, error: &SinkError) -> bool {
     // Only an extension's owner may comment on it, and its own comment is there already.
     change.text.starts_with("COMMENT ON EXTENSION")
-        || change.kind == "table attach" && what.contains("SQLSTATE 42809")
-        || !change.text.starts_with("CREATE OR REPLACE")
-            && DUPLICATE.iter().any(|code| what.contains(code))
+        || change.kind == "table attach" && error.cause == Cause::WrongObjectType
+        || !change.text.starts_with("CREATE OR REPLACE") && error.cause == Cause::DuplicateObject
 }

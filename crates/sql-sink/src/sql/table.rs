@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
-use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
 use serde::{Deserialize, Serialize};
 
 use super::{ValueList, join, literal};
-use crate::error::{Result, bad_record, code, patch, stop};
+use crate::error::{Cause, Result, SinkError, bad_record, code, patch, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
 use crate::sql::Dialect as _;
@@ -326,7 +325,7 @@ impl Binding {
                 }
                 _ if is_key => Some(Unfit::Other("a key column needs a value")),
                 // MySQL would replace the NULL in a timestamp or an auto-increment column.
-                Cell::Null if !target.is_nullable && !is_old => Some(Unfit::Other("it is NULL")),
+                Cell::Null if !target.is_nullable && !is_old => Some(Unfit::Null),
                 _ => None,
             };
             if let Some(unfit) = unfit {
@@ -342,7 +341,7 @@ fn lacks_label(column: &Column, text: &str) -> bool {
     has_labels && !column.declared.contains(&literal(text))
 }
 
-fn unconverted_error(column: &Column, cell: &Cell, unconverted: Unconverted) -> ConnectorError {
+fn unconverted_error(column: &Column, cell: &Cell, unconverted: Unconverted) -> SinkError {
     let Unconverted { reason, setting, effect } = unconverted;
     let mut error = unfit_error(column, cell, Unfit::Other(reason));
     if let Some(setting) = setting {
@@ -351,17 +350,19 @@ fn unconverted_error(column: &Column, cell: &Cell, unconverted: Unconverted) -> 
     error
 }
 
-fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> ConnectorError {
+fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> SinkError {
     let shown = cell
         .text()
         .map(|text| row_data(format!("{:?}", text.chars().take(64).collect::<String>())));
     let value = shown.map_or("a value".to_owned(), |shown| format!("the value {shown}"));
     let what =
         |why| format!("{value} does not fit column {} ({}): {why}", column.name, column.declared);
+    let cause = Cause::Unfit { column: column.name.clone() };
     match unfit {
-        Unfit::Other(why) => bad_record(what(why)),
+        Unfit::Null => bad_record(what("it is NULL")).caused_by(Cause::NotNull),
+        Unfit::Other(why) => bad_record(what(why)).caused_by(cause),
         Unfit::FractionalSeconds => {
-            let mut error = bad_record(what("it has more fractional digits"));
+            let mut error = bad_record(what("it has more fractional digits")).caused_by(cause);
             error.remedy =
                 format!("allow the sink to cut them off: {}", patch("time.truncate.enabled=true"));
             error

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::apply::{Applied, LastRecord, PositionLost, StoredMarks};
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, TopicPartition};
+use highwater_connector::{CONNECTOR_NAME, TopicPartition};
 
 use super::Target;
-use crate::error::{Result, code, patch, position_lost, retry, stop};
+use crate::error::{Result, SinkError, code, patch, position_lost, retry, stop};
 use crate::record::TableName;
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
 use crate::types::Engine;
@@ -302,7 +302,7 @@ impl Target {
     }
 }
 
-fn fenced(partition: &TopicPartition) -> ConnectorError {
+fn fenced(partition: &TopicPartition) -> SinkError {
     let mut error = retry(
         code::FENCED,
         format!(

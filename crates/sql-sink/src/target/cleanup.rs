@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
+use highwater_connector::{CONNECTOR_NAME, Retry};
 
 use super::Target;
 use super::checkpoint::TABLES;
-use crate::error::{Result, code, patch, stop};
+use crate::error::{Result, SinkError, code, patch, stop};
 use crate::settings::Settings;
 use crate::sql::{Binding, Statement, literal};
 use crate::types::Engine;
@@ -286,7 +286,7 @@ fn names(cleanup: &Cleanup<'_>) -> String {
 /// trigger `link`.
 ///
 /// `grant` is the `GRANT` statement that would let the sink disable the link, or an empty string.
-fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> ConnectorError {
+fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> SinkError {
     let what = format!(
         "removing old rows of {} would also change other rows, because {} acts on them",
         names(cleanup),

@@ -1,21 +1,16 @@
 //! Handles constraint violations in the target. It classifies the errors, suspends foreign key
 //! checks, and stores rows that are postponed after a unique violation.
 
-use highwater_connector::{ConnectorError, Retry, TopicPartition};
+use highwater_connector::{Retry, TopicPartition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use super::Target;
 use super::checkpoint::TABLES;
-use crate::error::{Result, code, stop};
+use crate::error::{Cause, Result, SinkError, code, stop};
 use crate::sql::literal;
 use crate::types::Engine;
-
-/// The message that replaces MySQL's error 1242. The sink's upsert raises that error deliberately
-/// if it would overwrite a row with a different key.
-pub(super) const OTHER_ROW: &str =
-    "another row has the same value in a unique index, or a key that its collation treats as equal";
 
 /// The maximum size in bytes of one chunk of the JSON that stores postponed rows. The JSON is split
 /// because MySQL's `text` holds only 65,535 bytes.
@@ -32,12 +27,11 @@ pub(crate) enum Violation {
 
 impl Violation {
     /// Returns the violation that an error of the target reports, if any.
-    pub(crate) fn of(error: &ConnectorError) -> Option<Self> {
-        let reported = error.what.strip_prefix("the target reported ");
-        match reported.and_then(|reported| reported.split([' ', ':']).nth(1)) {
-            Some("23505" | "23P01" | "1062") => Some(Self::Unique),
-            Some("23503" | "23001" | "1216" | "1217" | "1451" | "1452") => Some(Self::ForeignKey),
-            _ => (error.what == OTHER_ROW).then_some(Self::Unique),
+    pub(crate) fn of(error: &SinkError) -> Option<Self> {
+        match error.cause {
+            Cause::Unique | Cause::OtherRow => Some(Self::Unique),
+            Cause::ForeignKey | Cause::Restrict => Some(Self::ForeignKey),
+            _ => None,
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissa
 use self::mysql::MySql;
 use self::postgres::Postgres;
 pub(crate) use self::source_check::{Likeness, writes_to_source};
-use crate::error::{Result, code, patch, retry, stop};
+use crate::error::{Result, SinkError, code, patch, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
 use crate::sql::{Binding, CopyIn, Statement, Table};
@@ -208,7 +208,7 @@ impl Target {
 
 /// Rewrites a connection error for the sink. The original message names the configuration keys of a
 /// source connector, which do not apply here.
-fn not_connected(error: ConnectorError) -> ConnectorError {
+fn not_connected(error: ConnectorError) -> SinkError {
     let reworded = |text: &str| {
         text.replace("database.ssl.truststore", "ssl-ca")
             .replace("database.ssl.mode", "ssl-mode")
@@ -228,14 +228,14 @@ fn not_connected(error: ConnectorError) -> ConnectorError {
     }
 }
 
-pub(crate) fn not_defined(error: ConnectorError, sql: &str) -> ConnectorError {
+pub(crate) fn not_defined(error: SinkError, sql: &str) -> SinkError {
     let what = format!("a definition cannot be changed: {}", error.what);
     let remedy =
         format!("fix the cause, or make the change yourself and grant the sink its use: {sql}");
     if error.retry == Retry::Backoff { error } else { stop(code::TABLE, what, remedy) }
 }
 
-fn login_refused(what: String) -> ConnectorError {
+fn login_refused(what: String) -> SinkError {
     let remedy = format!(
         "check connection.url, connection.username and connection.password; {}",
         patch("connection.password=PASSWORD")
@@ -243,14 +243,14 @@ fn login_refused(what: String) -> ConnectorError {
     stop(code::LOGIN, what, remedy)
 }
 
-fn foreign_key_error(what: String) -> ConnectorError {
+fn foreign_key_error(what: String) -> SinkError {
     let remedy = format!(
         "a snapshot reads tables in any order, so drop the foreign key until it ends, or run {}",
         patch("foreign.key.checks=false")
     );
-    ConnectorError { remedy, ..crate::error::bad_record(what) }
+    crate::error::bad_record(what).with_remedy(remedy)
 }
 
-fn statement_error(what: String) -> ConnectorError {
+fn statement_error(what: String) -> SinkError {
     stop(code::TABLE, what, "fix the table or grant the missing privilege in the target")
 }

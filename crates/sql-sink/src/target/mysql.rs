@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
 use highwater_database::mysql::{ClientError, Connection, Flavor, Login};
 
 use super::{Rows, foreign_key_error, login_refused, not_connected, statement_error};
-use crate::error::{Result, bad_record, code, retry, stop};
+use crate::error::{Cause, Result, SinkError, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
 use crate::sql::{Column, Dialect as _, MARKER, Marker, Statement, Table, literal};
@@ -48,7 +47,7 @@ impl MySql {
         let mut connection = login.connect().await.map_err(not_connected)?;
         let used = connection.execute(&format!("USE {}", Engine::MySql.quoted(database))).await;
         used.map_err(classified).map_err(|error| match error.code {
-            code::TABLE => login_refused(error.what),
+            code::TABLE => login_refused(error.what.clone()),
             _ => error,
         })?;
         let checks = u8::from(settings.checks_foreign_keys);
@@ -85,7 +84,7 @@ impl MySql {
                 );
                 let remedy =
                     "raise the limit: SET GLOBAL max_allowed_packet = 1073741824".to_owned();
-                return Err(ConnectorError { remedy, ..bad_record(what) });
+                return Err(bad_record(what).with_remedy(remedy));
             }
             counts.push(self.connection.execute(sql).await.map_err(classified)?);
         }
@@ -262,16 +261,33 @@ pub(super) fn removal_triggers(name: &TableName) -> String {
     )
 }
 
-fn classified(error: ClientError) -> ConnectorError {
+/// The message that replaces MySQL's error 1242. The sink's upsert raises that error deliberately
+/// if it would overwrite a row with a different key.
+const OTHER_ROW: &str =
+    "another row has the same value in a unique index, or a key that its collation treats as equal";
+
+const fn cause(number: u16) -> Cause {
+    match number {
+        1062 => Cause::Unique,
+        1242 => Cause::OtherRow,
+        1216 | 1217 | 1451 | 1452 => Cause::ForeignKey,
+        1048 | 1364 => Cause::NotNull,
+        1050 | 1304 | 1359 => Cause::DuplicateObject,
+        _ => Cause::Other,
+    }
+}
+
+fn classified(error: ClientError) -> SinkError {
     let is_transient = error.is_transient();
     let (number, message) = match error {
         ClientError::Server(number, message) => (number, message),
         ClientError::Broken(error) => return not_connected(error),
     };
     let what = |message| format!("the target reported error {number}: {message}");
-    match number {
-        1242 => bad_record(super::constraints::OTHER_ROW),
-        1216 | 1217 | 1451 | 1452 => foreign_key_error(what(message)),
+    let (cause, server_message) = (cause(number), message.clone());
+    let error = match number {
+        _ if cause == Cause::OtherRow => return bad_record(OTHER_ROW).caused_by(cause),
+        _ if cause == Cause::ForeignKey => foreign_key_error(what(message)),
         _ if BAD_VALUE.contains(&number) => bad_record(what(row_data(message))),
         1205 | 1213 | 1412 => retry(code::INTERRUPTED, what(message)),
         // The table is full, or the server is read-only during a failover.
@@ -279,5 +295,6 @@ fn classified(error: ClientError) -> ConnectorError {
         _ if is_transient => retry(code::CONNECTION, what(message)),
         1064 => statement_error(what(row_data(message))),
         _ => statement_error(what(message)),
-    }
+    };
+    error.caused_by(cause).with_server_message(server_message)
 }

@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::SinkExt as _;
 use futures_util::future::maybe_done;
-use highwater_connector::ConnectorError;
 use highwater_connector::text::row_data;
 use highwater_database::postgres::{Login, LoginError, SchemaParameter, Session};
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::ToSql;
 
 use super::{Rows, foreign_key_error, login_refused, not_connected, statement_error};
-use crate::error::{Result, bad_record, code, retry, stop};
+use crate::error::{Cause, Result, SinkError, bad_record, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
 use crate::sql::{Column, CopyIn, Dialect as _, Marker, Statement, Table, literal};
@@ -58,8 +57,8 @@ impl Postgres {
         let session = opened.map_err(|error| match error {
             LoginError::Transport(error) => not_connected(error),
             LoginError::Server(error) => match classified(&error) {
-                other if other.code == code::TABLE || other.what.ends_with("password missing") => {
-                    login_refused(other.what)
+                other if other.code == code::TABLE || lacks_password(&error) => {
+                    login_refused(other.what.clone())
                 }
                 other => other,
             },
@@ -303,8 +302,27 @@ const KEYS: &str = "SELECT CASE WHEN indisunique AND indisvalid AND indimmediate
         AND (indrelid = $1 OR NOT indisprimary AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhrelid = indexrelid))
     ORDER BY indisprimary DESC, indexrelid";
 
+/// Returns true if the server asked for a password and none is set. The driver has no code for that.
+fn lacks_password(error: &tokio_postgres::Error) -> bool {
+    std::error::Error::source(error).is_some_and(|cause| cause.to_string() == "password missing")
+}
+
+fn cause(state: &str) -> Cause {
+    match state {
+        "23505" | "23P01" => Cause::Unique,
+        "23503" => Cause::ForeignKey,
+        "23001" => Cause::Restrict,
+        "23502" => Cause::NotNull,
+        "23514" => Cause::Check,
+        "42P06" | "42P07" | "42710" | "42723" | "42P16" | "55000" => Cause::DuplicateObject,
+        "42809" => Cause::WrongObjectType,
+        "0A000" | "2BP01" => Cause::DependentObjects,
+        _ => Cause::Other,
+    }
+}
+
 /// Converts a PostgreSQL error by its SQLSTATE class (appendix A of the manual).
-fn classified(error: &tokio_postgres::Error) -> ConnectorError {
+fn classified(error: &tokio_postgres::Error) -> SinkError {
     let Some(answer) = error.as_db_error() else {
         let cause = std::error::Error::source(error).map(|cause| format!(": {cause}"));
         return retry(
@@ -315,7 +333,7 @@ fn classified(error: &tokio_postgres::Error) -> ConnectorError {
     let state = answer.code().code();
     let what = |message| format!("the target reported SQLSTATE {state}: {message}");
     let (plain, hidden) = (what(answer.message().to_owned()), what(row_data(answer.message())));
-    match (state, state.get(..2).unwrap_or_default()) {
+    let error = match (state, state.get(..2).unwrap_or_default()) {
         ("23503", _) => foreign_key_error(plain),
         (_, "23" | "21" | "44") | ("54000", _) => bad_record(plain),
         // Data exceptions and triggers quote values.
@@ -332,5 +350,6 @@ fn classified(error: &tokio_postgres::Error) -> ConnectorError {
             retry(code::CONNECTION, plain)
         }
         _ => statement_error(plain),
-    }
+    };
+    error.caused_by(cause(state)).with_server_message(answer.message().to_owned())
 }

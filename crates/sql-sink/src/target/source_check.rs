@@ -4,10 +4,10 @@
 //! records do not identify their server. The record's log position must also appear to come from
 //! the target server's own log.
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::Retry;
 
 use super::{Rows, Target};
-use crate::error::{Result, code, patch, stop};
+use crate::error::{Result, SinkError, code, patch, stop};
 use crate::record::{Provenance, TableName};
 use crate::sql::Dialect as _;
 use crate::sql::literal;
@@ -153,7 +153,7 @@ impl BinaryLog {
 
 /// Returns the error for a target table that appears to be the source table itself, according to
 /// [`Target::likeness`].
-pub(crate) fn writes_to_source(table: &TableName) -> ConnectorError {
+pub(crate) fn writes_to_source(table: &TableName) -> SinkError {
     let what = format!(
         "table {table} appears to be the source of these records: it has the source's database and name, and \
          the target's own log is being captured; the sink would overwrite it with old values"

@@ -14,6 +14,8 @@ use super::{Engine, Limit, SqlType as T, Text};
 pub(crate) enum Unfit {
     /// The value has too many fractional second digits. `time.truncate.enabled` would accept it.
     FractionalSeconds,
+    /// The value is NULL, and the column is NOT NULL.
+    Null,
     Other(&'static str),
 }
 

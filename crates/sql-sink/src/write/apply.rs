@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
 use highwater_connector::text::row_data;
-use highwater_connector::{
-    ConnectorError, LogRecord, Retry, SinkContext, SinkRecord, TopicPartition,
-};
+use highwater_connector::{LogRecord, Retry, SinkContext, SinkRecord, TopicPartition};
 
 use super::bulk_load::Load;
 use super::cascade::are_alike;
@@ -19,7 +17,7 @@ use super::status::Counts;
 use super::tables::{Destination, Tables};
 use super::waiting::Waiting;
 use super::{Entry, Item, is_cleanup};
-use crate::error::{Result, bad_record, code, patch, unreadable};
+use crate::error::{Result, SinkError, bad_record, code, patch, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
 use crate::schema::Follower;
@@ -201,10 +199,7 @@ impl Applier {
 
     /// Applies a batch in the open transaction. On failure, returns the index of the entry that
     /// failed, with the error.
-    pub(super) async fn apply(
-        &mut self,
-        batch: &mut [Entry],
-    ) -> Result<(), (usize, ConnectorError)> {
+    pub(super) async fn apply(&mut self, batch: &mut [Entry]) -> Result<(), (usize, SinkError)> {
         let loaded = self.load(batch).await.map_err(|error| (0, error))?;
         self.convert(&mut batch[loaded..]);
         let batch = &*batch;
@@ -392,7 +387,7 @@ impl Applier {
     }
 
     /// Applies `errors.tolerance` to a record that cannot be written.
-    pub(super) async fn reject(&mut self, entry: &Entry, mut error: ConnectorError) -> Result<()> {
+    pub(super) async fn reject(&mut self, entry: &Entry, mut error: SinkError) -> Result<()> {
         let is_removable = self.meets_obstacle(entry, &error).await?;
         let subject = entry.change.as_ref().map(|Change { shape, action, .. }| {
             let key = action.row().map(|row| shape.key_text(row)).filter(|key| !key.is_empty());
@@ -415,7 +410,7 @@ impl Applier {
         if is_removable {
             return Err(error);
         }
-        self.context.report(&SinkRecord::raw(entry.record.clone()), error).await?;
+        self.context.report(&SinkRecord::raw(entry.record.clone()), error.into()).await?;
         if let Some(change) = &entry.change {
             self.target.note(&change.shape, CopyEvent::Skipped).await?;
         }
@@ -431,7 +426,7 @@ impl Applier {
 
 /// Returns the error for a tombstone whose target table is unknown, so that the delete is not lost.
 /// A tombstone normally takes its table from the preceding record.
-fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
+fn unplaced_tombstone(record: &LogRecord) -> Option<Box<SinkError>> {
     let (_, table) = record.headers.iter().find(|(name, _)| name == TABLE_HEADER)?;
     let table = String::from_utf8_lossy(table);
     let what =
@@ -440,16 +435,16 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<ConnectorError>> {
         "delete the row in the target yourself, and skip the record: {}",
         patch("errors.tolerance=all")
     );
-    Some(Box::new(ConnectorError { remedy, ..bad_record(what) }))
+    Some(Box::new(bad_record(what).with_remedy(remedy)))
 }
 
 /// Converts a bad-record error to a table error, so that `errors.tolerance` cannot skip it. Used
 /// for failures that no single record caused.
-pub(super) fn untolerated(error: ConnectorError) -> ConnectorError {
-    ConnectorError {
-        code: if error.code == code::RECORD { code::TABLE } else { error.code },
-        ..error
+pub(super) fn untolerated(mut error: SinkError) -> SinkError {
+    if error.code == code::RECORD {
+        error.code = code::TABLE;
     }
+    error
 }
 
 /// Converts the values of a change to the types of its target columns, unless that has been done.

@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::Retry;
 
 use super::apply::Applier;
 use super::evolution::{Mode, Subject};
-use crate::error::{Result, code, stop};
+use crate::error::{Result, SinkError, code, stop};
 use crate::evolve::{Mapping, Planner, set_aside};
 use crate::record::{Action, Shape, TableName};
 use crate::sql::Dialect as _;
@@ -291,7 +291,7 @@ impl Applier {
         Ok(stays)
     }
 
-    fn name_taken(&self, table: &Table, copy: &TableName) -> ConnectorError {
+    fn name_taken(&self, table: &Table, copy: &TableName) -> SinkError {
         let name = &table.name;
         let what = format!(
             "the source has renamed the table of {copy}, but the target has another table named {name}"

@@ -3,11 +3,11 @@
 //!
 //! This module has no effect with `schema.copy=none`.
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::Retry;
 
 use super::Entry;
 use super::apply::Applier;
-use crate::error::{Result, code, retry};
+use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::Mapping;
 use crate::record::{Action, Change};
 use crate::schema::{Obstacles, Occasion, define};
@@ -41,7 +41,7 @@ impl Applier {
     pub(super) async fn meets_obstacle(
         &mut self,
         entry: &Entry,
-        error: &ConnectorError,
+        error: &SinkError,
     ) -> Result<bool> {
         let (Some(binding), Some(Change { shape, action, .. })) = (&entry.binding, &entry.change)
         else {
@@ -54,8 +54,8 @@ impl Applier {
         };
         let names = shape.columns.iter().map(|column| column.name.as_str());
         let cells: Vec<_> = names.zip(action.row().into_iter().flatten()).collect();
-        let statements = obstacles.of_row(&cells, &error.what).await?;
-        let lacks_partition = obstacles.is_partitioned() && error.what.contains("SQLSTATE 23514");
+        let statements = obstacles.of_row(&cells, error).await?;
+        let lacks_partition = obstacles.is_partitioned() && error.cause == Cause::Check;
         // The command line may have changed the table since the sink described it.
         let is_outdated = self.target.described(name).await?.columns != binding.table.columns;
         let is_met = is_outdated || lacks_partition || !statements.is_empty();
@@ -72,7 +72,7 @@ impl Applier {
     ///
     /// Returns a retryable error if the transaction should be attempted again, and otherwise
     /// `error`.
-    pub(super) async fn remove_obstacles(&mut self, error: ConnectorError) -> ConnectorError {
+    pub(super) async fn remove_obstacles(&mut self, error: SinkError) -> SinkError {
         if self.settings.schema_copy.level == Level::None
             || ![code::RECORD, code::TABLE].contains(&error.code)
         {

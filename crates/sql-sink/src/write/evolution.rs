@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
+use highwater_connector::{CONNECTOR_NAME, Retry};
 
 use super::apply::Applier;
-use crate::error::{Result, code, retry};
+use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::{Mapping, Planner, Step};
 use crate::record::{Action, Change, Identity, SOURCE_PARTITION, Shape};
 use crate::settings::Evolution;
@@ -316,7 +316,7 @@ impl Applier {
         planner: &Planner<'_>,
         step: &Step,
         mapping: &mut Mapping,
-        error: ConnectorError,
+        error: SinkError,
     ) -> Result<()> {
         let (sql, is_partition) = (step.sql(planner), planner.identity.partition.is_some());
         let is_about_values = error.code == code::RECORD && self.settings.is_exact_copy();
@@ -356,9 +356,9 @@ impl Applier {
         &mut self,
         planner: &Planner<'_>,
         step: &Step,
-        error: ConnectorError,
+        error: SinkError,
         sql: &str,
-    ) -> ConnectorError {
+    ) -> SinkError {
         let (error, table) = (self.not_altered(error, sql), planner.table);
         let columns = match (step, &table.primary_key) {
             _ if error.retry == Retry::Backoff || !table.is_linked => return error,
@@ -382,7 +382,7 @@ impl Applier {
         }
         self.clear_where(&[&binding], &[None]).await.map_err(|error| {
             // With the checks off, the keys would still prevent a change of the table's columns.
-            let is_violation = error.remedy.contains("foreign.key.checks");
+            let is_violation = error.cause == Cause::ForeignKey;
             if is_violation { dropping_keys(error, &removals) } else { error }
         })
     }
@@ -408,7 +408,7 @@ impl Applier {
 
     /// Returns the error for a DDL statement that the target rejected. The error's remedy also
     /// lists the earlier statements of the schema change, because PostgreSQL rolls them back.
-    pub(super) fn not_altered(&self, error: ConnectorError, sql: &str) -> ConnectorError {
+    pub(super) fn not_altered(&self, error: SinkError, sql: &str) -> SinkError {
         let all: Vec<_> = self.statements.iter().map(String::as_str).chain([sql]).collect();
         not_defined(error, &all.join("; "))
     }
@@ -461,7 +461,7 @@ fn mapped(
 
 /// Returns `error` with a remedy that tells the operator to run `removals`, the statements that
 /// drop foreign keys. Returns it unchanged if `removals` is empty.
-fn dropping_keys(mut error: ConnectorError, removals: &[String]) -> ConnectorError {
+fn dropping_keys(mut error: SinkError, removals: &[String]) -> SinkError {
     if !removals.is_empty() {
         error.remedy = format!(
             "drop the foreign keys that prevent it: {}, then run highwater connector restart {CONNECTOR_NAME}",
@@ -480,7 +480,7 @@ fn by_name(subject: Subject<'_>) -> Placement {
 
 /// Returns the error for a schema change that never completes, for example because another session
 /// keeps undoing its statements.
-pub(super) fn not_settled(shape: &Shape) -> ConnectorError {
+pub(super) fn not_settled(shape: &Shape) -> SinkError {
     let what = format!("table {} changed in the target while the sink altered it", shape.table);
     retry(code::INTERRUPTED, what)
 }

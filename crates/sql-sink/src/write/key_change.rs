@@ -5,10 +5,8 @@
 
 use std::collections::HashSet;
 
-use highwater_connector::ConnectorError;
-
 use super::{Entry, Item};
-use crate::error::{bad_record, patch};
+use crate::error::{SinkError, bad_record, patch};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
 /// Merges the delete record and the create record of a primary key change into one update, if the
@@ -84,7 +82,7 @@ fn take_old_key(earlier: &mut [Entry], id: &str, shape: &Shape) -> Option<Row> {
     Some(key)
 }
 
-fn value_lost() -> ConnectorError {
+fn value_lost() -> SinkError {
     let what = "it changes the key and lacks an unchanged value, which cannot be taken from the old row \
                 because the delete is in another partition or is not applied with it";
     let remedy = format!(
@@ -92,5 +90,5 @@ fn value_lost() -> ConnectorError {
          this, read a trail, or make the source log whole rows",
         patch("errors.tolerance=all")
     );
-    ConnectorError { remedy, ..bad_record(what) }
+    bad_record(what).with_remedy(remedy)
 }

@@ -30,9 +30,9 @@ mod writer;
 use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
-use highwater_connector::ConnectorError;
 pub(crate) use store::SqlStore;
 
+use crate::error::SinkError;
 use crate::record::{Action, Change, Shape};
 use crate::sql::Binding;
 use crate::types::Conversions;
@@ -53,7 +53,7 @@ pub(crate) struct Item {
     /// that table does not exist.
     absent: Option<Arc<Shape>>,
     /// The reason that the record cannot be written.
-    problem: Option<Box<ConnectorError>>,
+    problem: Option<Box<SinkError>>,
     /// An id shared by the delete record and the create record of one primary key change. `None`
     /// for other records.
     key_change: Option<String>,

@@ -53,7 +53,7 @@ impl Reader for SqlReader {
                 decoded.is_trail = None;
                 decoded.item.problem = Some(Box::new(error));
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
         Ok(decoded)
     }

@@ -8,7 +8,7 @@ use highwater_connector::Retry;
 use super::apply::Applier;
 use super::status::Counts;
 use super::{Entry, is_cleanup, is_from_snapshot};
-use crate::error::{Result, bad_record};
+use crate::error::{Cause, Result, SinkError, bad_record};
 use crate::record::{Action, Change};
 use crate::sql::{
     Binding, BulkChange, Count, Dialect as _, Statement, Step, Verb, merge_runs, net_steps, steps,
@@ -19,8 +19,6 @@ use crate::types::Engine;
 pub(super) const SAVE: &str = "SAVEPOINT batch";
 pub(super) const UNDO: &str = "ROLLBACK TO SAVEPOINT batch";
 pub(super) const RELEASE: &str = "RELEASE SAVEPOINT batch";
-
-const ONE_BY_ONE: &str = "these changes must be applied one by one";
 
 /// The statements for a group of row changes. `tables` has the target table of each statement.
 #[derive(Default)]
@@ -36,8 +34,8 @@ struct Plan<'a> {
 }
 
 /// Returns a bad-record error that makes the caller retry a group of row changes in smaller groups.
-fn split() -> highwater_connector::ConnectorError {
-    bad_record(ONE_BY_ONE)
+fn split() -> SinkError {
+    bad_record("these changes must be applied one by one").caused_by(Cause::MustSplit)
 }
 
 /// Returns true if the target will differ from the source after this entry, because a column value
@@ -133,7 +131,7 @@ impl Applier {
         let (steps, has_merged_updates) = merge_runs(steps, true);
         match self.write_grouped(entries, &steps, is_reordered || has_merged_updates).await {
             // A row without a key may have been updated twice.
-            Err(error) if has_merged_updates && error.what == ONE_BY_ONE => {
+            Err(error) if has_merged_updates && error.cause == Cause::MustSplit => {
                 let (steps, _) = merge_runs(self.group(entries).0, false);
                 self.write_grouped(entries, &steps, is_reordered).await
             }

@@ -16,13 +16,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater_connector::{ConnectorError, Retry, TopicPartition};
+use highwater_connector::{Retry, TopicPartition};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applier;
 use super::{Entry, is_from_snapshot};
-use crate::error::{Result, bad_record, code, patch, stop};
+use crate::error::{Result, SinkError, bad_record, code, patch, stop};
 use crate::record::{Action, Row, Shape, TableName};
 use crate::sql::whole_row::{self, Listing, Values};
 use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement, Table, steps};
@@ -467,7 +467,7 @@ impl Applier {
 
     /// Tries to insert the postponed rows into their tables, if `batch` ends a source transaction.
     /// On failure, returns the error and the index of the entry that failed.
-    pub(super) async fn settle(&mut self, batch: &[Entry]) -> Result<(), (usize, ConnectorError)> {
+    pub(super) async fn settle(&mut self, batch: &[Entry]) -> Result<(), (usize, SinkError)> {
         let Some(waiting) = &mut self.waiting else { return Ok(()) };
         waiting.observe(batch);
         let (started, is_past) = (Instant::now(), waiting.streamed_us > waiting.horizon_us);
@@ -548,7 +548,7 @@ impl Applier {
     ///
     /// If the first attempt fails, the statements may be retried without foreign key checks,
     /// provided that the settings allow it.
-    async fn try_to_insert(&mut self, statements: &[String]) -> Result<Option<ConnectorError>> {
+    async fn try_to_insert(&mut self, statements: &[String]) -> Result<Option<SinkError>> {
         let error = self.try_statements(statements).await?;
         if error.as_ref().and_then(Violation::of) != Some(Violation::ForeignKey)
             || !self.suspend_foreign_keys().await?
@@ -565,7 +565,7 @@ impl Applier {
     pub(super) async fn try_statements(
         &mut self,
         statements: &[String],
-    ) -> Result<Option<ConnectorError>> {
+    ) -> Result<Option<SinkError>> {
         let all = [SAVE].into_iter().chain(statements.iter().map(String::as_str)).chain([RELEASE]);
         let all: Vec<_> = all.map(|sql| Statement::from(sql.to_owned())).collect();
         match self.target.run(&all).await {

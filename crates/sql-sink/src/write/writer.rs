@@ -236,7 +236,7 @@ impl Destination for Writer {
                 continue;
             };
             if round.is_open() || error.code == code::CONNECTION || stopped.is_some() {
-                return Err(error);
+                return Err(error.into());
             }
             self.applier.target.execute("ROLLBACK").await?;
             if error.code == code::INTERRUPTED && attempt < ATTEMPTS {
@@ -246,10 +246,10 @@ impl Destination for Writer {
             }
             // The transactions before the one that stops the task still commit.
             let Some(end) = batch[..at].iter().rposition(|entry| entry.is_boundary) else {
-                return Err(error);
+                return Err(error.into());
             };
             batch.truncate(end + 1);
-            stopped = Some(error);
+            stopped = Some(error.into());
         }
         let is_end = |entry: &Entry| matches!(entry.action(), Some((_, Action::SnapshotEnd)));
         self.has_snapshot_end = self.checkpoints.len() == 1 && batch.iter().any(is_end);
@@ -297,11 +297,11 @@ impl Destination for Writer {
     }
 
     async fn fail(&mut self, error: ConnectorError) -> ConnectorError {
-        let mut error = self.applier.remove_obstacles(error).await;
+        let mut error = self.applier.remove_obstacles(error.into()).await;
         // Someone may have changed a table since it was described. A new run describes it again.
         if error.code == code::TABLE && self.applier.tables.may_be_outdated {
-            error = retry(code::INTERRUPTED, error.what);
+            error = retry(code::INTERRUPTED, &error.what);
         }
-        error
+        error.into()
     }
 }
