@@ -7,7 +7,7 @@ use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
     TopicPartition,
 };
-use highwater_destination::ApplyTask;
+use highwater_destination::{ApplyTask, Store};
 
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 use crate::target::Target;
@@ -44,6 +44,14 @@ impl SqlSinkConnector {
     /// Returns the sink with the class name, the keys and the defaults of Confluent's JDBC sink.
     pub fn confluent() -> Self {
         Self { definition: keys::confluent(), class: Class::Confluent }
+    }
+
+    /// Returns the target of one task, without connecting.
+    ///
+    /// # Errors
+    /// If the settings contradict each other.
+    pub fn store(&self, config: &Config) -> Result<impl Store + use<>, ConnectorError> {
+        self.settings(config).map(SqlStore::new)
     }
 
     fn checked(&self, config: &Config) -> Result<Settings, Problem> {
@@ -121,6 +129,6 @@ impl SinkConnector for SqlSinkConnector {
     }
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
-        Ok(Box::new(ApplyTask::new(SqlStore::new(self.settings(config)?))))
+        Ok(Box::new(ApplyTask::new(self.store(config)?)))
     }
 }

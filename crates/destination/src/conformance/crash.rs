@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The code of the injected error.
-pub(super) const CRASH: &str = "CRASH";
+const CRASH: &str = "CRASH";
 
 /// Counts the points before and after each call, across tasks, and fails at one of them.
 pub(super) struct Countdown {

@@ -21,14 +21,11 @@ use crate::Store;
 /// A target under test. The source's tables are `public.t (id integer PRIMARY KEY, note text)` and
 /// `public.bag (note text)`.
 pub trait Subject {
-    /// The sink's store.
-    type Store: Store;
-
     /// Removes all tables and checkpoints from the target.
     fn reset(&mut self) -> impl Future<Output = ()>;
 
     /// Returns a store for a new task. All tasks must have the same connector name.
-    fn store(&self) -> Self::Store;
+    fn store(&self) -> impl Store;
 
     /// Returns the committed values of `note` in the copy of `t` or `bag`, in any order. A missing
     /// table has none.

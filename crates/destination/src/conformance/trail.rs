@@ -62,7 +62,7 @@ struct Version {
 pub(super) struct Trail {
     pub(super) slots: Vec<Slot>,
     pub(super) topic_id: u32,
-    /// The number of bytes by which the following records are enlarged.
+    /// The number of line breaks that enlarge each of the following records.
     pub(super) padding: usize,
     generation: u64,
     position: u64,
@@ -162,9 +162,9 @@ impl Trail {
         let source = json!({
             "connector": "postgresql", "name": TOPIC, "db": "shop", "schema": "public", "table": table,
         });
-        let padding = " ".repeat(self.padding);
+        let padding = "\n".repeat(self.padding);
         let value = format!(
-            r#"{{"before":{before},"after":{after},"source":{source},{padding}"op":"{op}"}}"#
+            r#"{{"before":{before},"after":{after},"source":{source},"op":"{op}"}}{padding}"#
         );
         self.clock += 1;
         self.slots.push(Slot::Record(LogRecord {

@@ -4,19 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_connector::{
-    ConnectorError, ErrorKind, SinkFailure, SinkOffsets, SinkRecord, SinkTask,
+    ConnectorError, ErrorKind, Retry, SinkFailure, SinkOffsets, SinkRecord, SinkTask,
 };
 use tokio::time::{Instant, sleep};
 
 use super::Subject;
 use super::context::{Context, DeadLetters};
-use super::crash::{CRASH, Countdown, Crashing};
+use super::crash::{Countdown, Crashing};
 use super::trail::{Slot, Trail, partition};
 use crate::{ApplyTask, Result};
 
 /// Ends a wait that would never end. It is long, so that a busy machine does not fail a scenario.
 const TIMEOUT: Duration = Duration::from_mins(2);
 const POLL: Duration = Duration::from_millis(10);
+
+/// One restart follows the injected crash, and one a conflict with the previous task's last work.
+const MAX_RESTARTS: u32 = 2;
 
 /// A task that has opened the trail.
 pub(super) struct Running {
@@ -145,6 +148,7 @@ impl<'a, S: Subject> Worker<'a, S> {
     /// Checks `bag` at the end, and after each failure.
     async fn run_until(&mut self, is_done: impl Fn(&Running) -> bool) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
+        let mut restarts = 0;
         loop {
             assert!(Instant::now() < deadline, "{}: timed out", self.label);
             let outcome = match &mut self.running {
@@ -157,8 +161,11 @@ impl<'a, S: Subject> Worker<'a, S> {
             let confirmed = self.running.as_ref().map_or(0, |running| running.confirmed);
             self.running.take_if(|_| outcome.is_err());
             self.check_bag(confirmed).await;
-            if !outcome.as_ref().is_err_and(|error| error.code == CRASH) {
-                return outcome;
+            match outcome {
+                Err(error) if error.retry == Retry::Backoff && restarts < MAX_RESTARTS => {
+                    restarts += 1
+                }
+                outcome => return outcome,
             }
         }
     }

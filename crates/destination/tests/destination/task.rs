@@ -112,7 +112,7 @@ async fn only_a_transaction_that_holds_locks_times_out() {
     for (policy, fails) in [(EACH_RECORD, true), (HOURLY, false)] {
         let mut task = open(&Memory::new(policy)).await;
         let mut large = delete("a", 0, 2);
-        let padded = [large.original.value.unwrap().to_vec(), vec![b' '; 4 << 20]].concat();
+        let padded = [large.original.value.unwrap().to_vec(), vec![b'\n'; 4 << 20]].concat();
         large.original.value = Some(padded.into());
         task.put(&[large]).await.unwrap();
         sleep(Duration::from_mins(4)).await;

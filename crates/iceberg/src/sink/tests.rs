@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use highwater_connector::{AllowedPaths, SinkConnector as _};
+use highwater_destination::Store;
 use highwater_destination::conformance::{self, Scenario, Subject};
 use tempfile::TempDir;
 
@@ -34,14 +35,12 @@ impl Folder {
 }
 
 impl Subject for Folder {
-    type Store = IcebergStore;
-
     async fn reset(&mut self) {
         self.runs += 1;
         std::fs::create_dir(self.lake()).unwrap();
     }
 
-    fn store(&self) -> IcebergStore {
+    fn store(&self) -> impl Store {
         let paths = AllowedPaths::new("worker.allowed_paths", [self.root.path().to_owned()]);
         let sink = IcebergSink::new(Allowed::new(paths, |_| Err("is not allowed".to_owned())))
             .with_cache(self.root.path().join("cache"));

@@ -22,8 +22,6 @@ mod rows;
 mod status;
 mod store;
 mod tables;
-#[cfg(test)]
-mod tests;
 mod waiting;
 mod writer;
 

@@ -1,20 +1,27 @@
 //! The destinations' conformance suite, on PostgreSQL and on MariaDB or MySQL.
 
+// suite: server
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use highwater_connector::{ConfigKey, Importance, KeyType, SinkConnector as _, keys};
+use highwater_destination::Store;
 use highwater_destination::conformance::{self, Scenario, Subject};
+use highwater_sql_sink::SqlSinkConnector;
 use highwater_testkit::{PostgresServer, mysql};
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use super::SqlStore;
-use crate::settings::Settings;
+const WORKER_KEYS: &[ConfigKey] = &keys! {
+    /// The connector's name.
+    "name": KeyType::String, None, Importance::High;
+};
 
-fn store(url: &str) -> SqlStore {
-    let values = [("connection.url", url), ("schema.evolution", "follow")];
+fn store(url: &str) -> impl Store + use<> {
+    let values = [("name", "copy"), ("connection.url", url), ("schema.evolution", "follow")];
     let values = values.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let config = crate::keys::highwater().parse(&values, &[]).unwrap();
-    let mut settings = Settings::new(&config, false).unwrap();
-    settings.connector = "copy".to_owned();
-    SqlStore::new(settings)
+    let sink = SqlSinkConnector::new();
+    sink.store(&sink.config().parse(&values, WORKER_KEYS).unwrap()).unwrap()
 }
 
 struct Postgres {
@@ -23,8 +30,6 @@ struct Postgres {
 }
 
 impl Subject for Postgres {
-    type Store = SqlStore;
-
     async fn reset(&mut self) {
         self.client
             .batch_execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
@@ -32,7 +37,7 @@ impl Subject for Postgres {
             .unwrap();
     }
 
-    fn store(&self) -> SqlStore {
+    fn store(&self) -> impl Store {
         let port = PostgresServer::shared().port;
         store(&format!("postgres://postgres:secret@127.0.0.1:{port}/{}", self.database))
     }
@@ -51,13 +56,11 @@ struct MySql {
 }
 
 impl Subject for MySql {
-    type Store = SqlStore;
-
     async fn reset(&mut self) {
         self.session = self.server.database();
     }
 
-    fn store(&self) -> SqlStore {
+    fn store(&self) -> impl Store {
         store(&format!("mysql://root@127.0.0.1:{}/{}", self.server.port, self.session.database))
     }
 
