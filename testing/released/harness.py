@@ -3,6 +3,7 @@
 import argparse
 import base64
 import contextlib
+import gzip
 import json
 import os
 import signal
@@ -23,6 +24,8 @@ from testing.support.websocket import Refused, WebSocket
 HERE = Path(__file__).resolve().parent
 # In seconds. Only a failing check waits this long.
 TIMEOUT = 180
+# The server's working directory. Stored configurations use it so that they refer to the unpacked copy only.
+HOME = "/proc/self/cwd"
 
 Json = dict[str, Any]
 T = TypeVar("T")
@@ -68,6 +71,8 @@ class Highwater:
         log.data = str(self.data)
         self.server = Server(self.binary, folder, log)
         self.kafka, self.http, self.environment = self.server.kafka, self.server.http, self.server.environment()
+        if login:
+            self.environment |= {"HIGHWATER_LOGIN": login.user, "HIGHWATER_LOGIN_PASSWORD": login.password}
         self.server.headers = self._headers(None)
 
     def start(self, settings: str = "") -> None:
@@ -133,6 +138,12 @@ class Highwater:
         """Creates a connector."""
         self.rest("POST", "/connectors", {"name": name, "config": config})
 
+    def resume_connector(self, name: str, settings: dict[str, str] | None = None) -> None:
+        """Resumes a stopped connector, after changing these settings."""
+        if settings:
+            self.rest("PATCH", f"/connectors/{name}/config", settings)
+        self.rest("PUT", f"/connectors/{name}/resume")
+
     def stop_connector(self, name: str) -> None:
         """Stops a connector and waits until its tasks are gone."""
         self.rest("PUT", f"/connectors/{name}/stop")
@@ -157,7 +168,32 @@ class Highwater:
                     raise RuntimeError(f"connector {name} failed: {part['trace']}")
             return condition()
 
-        return wait_until(f"connector {name} {what}", check)
+        return wait_until(f"connector {name} {what}", check, every=0.2)
+
+    def barrier(self, source: str) -> Json:
+        """Waits until a source has written all committed changes and all due snapshots. Returns the response."""
+        answer: Json = {}
+
+        def is_reached() -> bool:
+            body = {"barrier": answer["barrier"]} if "barrier" in answer else {}
+            answer.update(json.loads(self.request("POST", f"/highwater/v1/connectors/{source}/barrier", body)[1]))
+            return answer.get("state") == "reached"
+
+        self.wait_for_connector(source, "has reached a barrier", is_reached)
+        return answer
+
+    def end_offset(self, topic: str) -> int:
+        """Returns the offset after the last record of a topic with one partition."""
+        return int(self.kcat("-Q", "-t", f"{topic}:0:-1").split()[-1])
+
+    def wait_for_sink(self, sink: str, topic: str) -> None:
+        """Waits until a sink has committed the current end of a topic with one partition."""
+        end = self.end_offset(topic)
+
+        def has_caught_up() -> bool:
+            return any(each["offset"]["kafka_offset"] >= end for each in self.offsets(sink))
+
+        self.wait_for_connector(sink, f"has committed offset {end}", has_caught_up)
 
     def offsets(self, connector: str) -> list[Json]:
         """Returns the stored offsets of a connector."""
@@ -168,9 +204,12 @@ class Highwater:
         """Creates a data stream."""
         self.rest("POST", f"/services/v2/stream/{name}", definition)
 
-    def read_stream(self, name: str, begin: str = "earliest", authorization: str | None = None) -> list[Json]:
+    def read_stream(
+        self, name: str, begin: str = "earliest", authorization: str | None = None, shard: str | None = None
+    ) -> list[Json]:
         """Returns the changes, gaps and errors of a data stream up to its current end."""
         url = f"ws://{self.http}/services/v2/stream/{name}?begin={begin}&heartbeat=3600"
+        url += f"&shard={shard}" if shard else ""
         found = []
         with contextlib.closing(StreamConnection(url, self._headers(authorization))) as connection:
             for record in (record for message in connection.messages() for record in json.loads(message)):
@@ -200,6 +239,7 @@ def temporary_server(login: Login | None = None) -> Iterator[Highwater]:
 def pack(archive: Path, folder: Path, *members: str) -> None:
     """Writes members of a folder to an archive. Preallocated index files stay sparse."""
     subprocess.run(["tar", "-cSzf", archive, "--owner=0", "--group=0", "-C", folder, *members], check=True)
+    assert bytes(folder) not in gzip.decompress(archive.read_bytes()), f"{archive.name} contains the path {folder}"
 
 
 def unpack(archive: Path, folder: Path, *members: str) -> None:

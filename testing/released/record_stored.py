@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from testing.released.harness import Highwater, Json, pack, temporary_server, write_json
+from testing.released.harness import HOME, Highwater, Json, pack, temporary_server, write_json
 from testing.released.stored import (
     ANN,
     CONNECTORS,
@@ -25,8 +25,6 @@ from testing.support.postgres import ADMIN, ADMIN_PASSWORD, Postgres
 from testing.support.processes import free_ports
 from testing.support.waiting import wait_until
 
-# The server's working directory. Stored configurations use it so that they refer to the unpacked copy only.
-HOME = "/proc/self/cwd"
 # An integer that a double cannot hold.
 LAST_ORDER = 9007199254740993
 

@@ -96,6 +96,24 @@ def localise_state(server: Highwater, source: Source) -> None:
             server.kcat("-P", "-t", topic, "-k", key, stdin=json.dumps(stored | {"entry": entry}))
 
 
+def localise_schema(server: Highwater, source: Source) -> None:
+    """Does the same for the table descriptions in the schema topic."""
+    topic = f"{source.name}.schema"
+    for record in read_topic(server, topic):
+        stored = json.loads(record.value or "null")
+        if stored and (description := source.localise_description(stored)) != stored:
+            server.kcat("-P", "-t", topic, "-k", record.key, stdin=json.dumps(description))
+
+
+def recreate_history(server: Highwater, source: Source) -> None:
+    """Brings a new source to the recorded offset, and makes the stored offset and state refer to that source."""
+    source.prepare_check()
+    source.write_before()
+    localise_offset(server, source, offset_record(server, source.name))
+    localise_state(server, source)
+    localise_schema(server, source)
+
+
 def by_lane(changes: list[Change]) -> dict[object, list[Change]]:
     """Groups changes by lane, keeping their order."""
     lanes: dict[object, list[Change]] = {}
@@ -115,15 +133,11 @@ def check_source(server: Highwater, source: Source) -> Iterator[str]:
     name = source.name
     before, recorded = delivered(server, source), offset_record(server, name)
     old_records = len(read_topic(server, name))
-    source.prepare_check()
-    source.write_before()
-    localise_offset(server, source, recorded)
-    localise_state(server, source)
+    recreate_history(server, source)
     expected = source.write_after(before)
     assert before and expected, "the offset must lie between two changes"
 
-    server.rest("PATCH", f"/connectors/{name}/config", source.address())
-    server.rest("PUT", f"/connectors/{name}/resume")
+    server.resume_connector(name, source.address())
     last = {changes[-1] for changes in by_lane(expected).values()}
     server.wait_for_connector(name, "has delivered the last change", lambda: last <= set(delivered(server, source)))
     if isinstance(source, SqlSource):
@@ -148,7 +162,8 @@ def check_source(server: Highwater, source: Source) -> Iterator[str]:
 
 def start_with_admin(server: Highwater, settings: str = "") -> None:
     """Starts the server with the user ADMIN."""
-    server.cli("user", "add", ADMIN.user, "--role", "admin", "--users-file", "users.toml", stdin=ADMIN.password)
+    if not (server.folder / "users.toml").exists():
+        server.cli("user", "add", ADMIN.user, "--role", "admin", "--users-file", "users.toml", stdin=ADMIN.password)
     server.start(f'access.users_file = "users.toml"\n{settings}')
 
 

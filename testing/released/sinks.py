@@ -26,6 +26,7 @@ from testing.support.waiting import wait_until
 FIXTURE = "sinks.tar.gz"
 IDS = "webhook-ids.txt"
 TRAIL = "shop"
+KEEP_OFFSETS = "kafka.offsets.retention_minutes = 2147483647"
 MODES = ("mirror", "history")
 # The constraint stops the snapshot before row 2. Its end must delete row 9, but not row 8, which came later.
 MIRROR = """CREATE TABLE mirror (id int PRIMARY KEY, note text, CONSTRAINT halt CHECK (id <> 2));
@@ -55,6 +56,10 @@ class Target:
             self.run = partial(self.mysql.run, database="copy")
             self.url = f"mysql://127.0.0.1:{self.mysql.port}/copy"
 
+    def login(self) -> dict[str, str]:
+        """Returns the connection settings of a SQL sink."""
+        return {"connection.url": self.url, "connection.username": ADMIN, "connection.password": ADMIN_PASSWORD}
+
     def rows(self, columns: str, rest: str) -> list[str]:
         """Returns the rows of a query, with a space between their columns."""
         return self.run(f"SELECT concat_ws(' ', {columns}) FROM {rest}").splitlines()
@@ -75,14 +80,27 @@ class Target:
         else:
             text = "\n".join(map(self.mysql_table, self.run("SHOW TABLES").split()))
         lines = [line for line in text.splitlines() if line and not line.startswith(("--", "/*", "SET ", "\\"))]
+        if self.engine == "postgres":
+            lines += self.oid_replacements()
         self.dump_file.write_text("\n".join([*lines, ""]))
+
+    def oid_replacements(self) -> Iterator[str]:
+        """Yields statements that replace the OIDs by which the sink recognises tables, since an upgrade keeps them."""
+        for oid, table in map(str.split, self.rows("relid, relname", "pg_stat_user_tables ORDER BY relid")):
+            replaced = f"""replace(source_name, '"{oid}"', '"' || 'public.{table}'::regclass::oid || '"')"""
+            yield f"UPDATE public.highwater_tables SET source_name = {replaced};"
+
+    def restore(self) -> None:
+        """Loads the dump."""
+        if self.engine == "postgres":
+            # No new OID may equal a recorded one.
+            self.run("SELECT count(lo_unlink(lo_create(0))) FROM generate_series(1, 500)")
+        self.run(self.dump_file.read_text())
 
 
 def start(server: Highwater, receiver: Receiver) -> None:
     """Starts the server with settings under which no group offset expires."""
-    start_with_admin(
-        server, f'worker.allowed_urls = ["{receiver.origin}/"]\nkafka.offsets.retention_minutes = 2147483647'
-    )
+    start_with_admin(server, f'worker.allowed_urls = ["{receiver.origin}/"]\n{KEEP_OFFSETS}')
 
 
 def facts(server: Highwater, name: str) -> dict[str, str]:
@@ -93,14 +111,13 @@ def facts(server: Highwater, name: str) -> dict[str, str]:
 
 def resume(server: Highwater, name: str, settings: dict[str, str], has_finished: Callable[[], object]) -> None:
     """Runs a stopped sink with other settings until it has finished."""
-    server.rest("PATCH", f"/connectors/{name}/config", settings)
-    server.rest("PUT", f"/connectors/{name}/resume")
+    server.resume_connector(name, settings)
     server.wait_for_connector(name, "has applied the last change", has_finished)
 
 
 def check_target(server: Highwater, target: Target) -> Iterator[str]:
     """Resumes both sinks of a target."""
-    target.run(target.dump_file.read_text())
+    target.restore()
     for mode, columns, order, expected in (
         ("mirror", "id, note", "id", MIRRORED),
         ("history", "__op, id", "__offset", HISTORY),
@@ -141,8 +158,7 @@ def record_target(server: Highwater, target: Target) -> None:
     target.run(MIRROR)
     for mode in MODES:
         config = {"connector.class": "SqlSink", "topics": TRAIL, "write.mode": mode, "collection.name.format": mode}
-        login = {"connection.url": target.url, "connection.username": ADMIN, "connection.password": ADMIN_PASSWORD}
-        server.create_connector(f"{target.engine}-{mode}", config | login)
+        server.create_connector(f"{target.engine}-{mode}", config | target.login())
     mirror, history = (f"{target.engine}-{mode}" for mode in MODES)
     wait_until("the mirror stops", lambda: "FAILED" in json.dumps(server.rest("GET", f"/connectors/{mirror}/status")))
     server.wait_for_connector(history, "has four rows", lambda: facts(server, history).get("rows_written") == "4")
@@ -157,7 +173,8 @@ def repeat_last_changes(server: Highwater) -> None:
     """Appends the trail's last two records again, as the source does after a crash."""
     for repeated in read_topic(server, TRAIL)[-2:]:
         headers = [f"-H{name}={text}" for name, text in repeated.headers.items()]
-        server.kcat("-P", "-t", TRAIL, "-k", repeated.key, *headers, stdin=repeated.value or "")
+        key = ["-k", repeated.key] if repeated.key else []
+        server.kcat("-P", "-t", TRAIL, *key, *headers, stdin=repeated.value or "")
 
 
 def record(release: Path) -> None:

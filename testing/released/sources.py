@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from contextlib import ExitStack
 from pathlib import Path
 
-from testing.released.harness import Json
+from testing.released.harness import HOME, Json
 from testing.support import oracle_database, processes, servicenow_instance
 from testing.support.waiting import wait_until
 
@@ -60,6 +60,10 @@ class Source(ABC):
         """Does the same for an entry of the state topic."""
         return entry
 
+    def localise_description(self, description: Json) -> Json:
+        """Does the same for a record of the schema topic."""
+        return description
+
     @abstractmethod
     def write_after(self, delivered: list[Change]) -> list[Change]:
         """Commits further changes. Returns all changes that follow those the release delivered."""
@@ -73,12 +77,13 @@ class OracleSource(Source):
     """The Oracle double. Its history depends only on the seed, so the recorded offset is used unchanged."""
 
     ACTIONS_BEFORE, ACTIONS = 200, 600
+    QUIRKS: tuple[str, ...] = ()
 
-    def __init__(self, name: str, folder: Path, cleanup: ExitStack, threads: int) -> None:
+    def __init__(self, name: str, folder: Path, cleanup: ExitStack, threads: int = 1) -> None:
         super().__init__(name)
         self.threads = threads
         simulation = {"seed": 1, "threads": threads, "first_rows": 3, "actions": self.ACTIONS, "actions_per_second": 1}
-        self.database = oracle_database.Database(folder, name, **simulation)
+        self.database = oracle_database.Database(folder, name, quirks=self.QUIRKS, **simulation)
         cleanup.callback(processes.kill, self.database.child)
 
     def run_to(self, actions: int) -> None:
@@ -89,11 +94,10 @@ class OracleSource(Source):
         wait_until(f"the database has performed {actions} actions", lambda: self.database.actions() >= actions)
 
     def address(self) -> dict[str, str]:
-        connector = self.database.connector()
-        return {key: connector[key] for key in ("cdc.database.port", "cdc.buffer.spill.dir")}
+        return {"cdc.database.port": str(self.database.port), "cdc.buffer.spill.dir": f"{HOME}/{self.name}-spill"}
 
     def config(self) -> dict[str, str]:
-        connector: dict[str, str] = self.database.connector()
+        connector: dict[str, str] = self.database.connector() | self.address()
         return connector | {"cdc.snapshot.mode": "initial", "cdc.rac.enabled": json.dumps(self.threads > 1)}
 
     def snapshot_config(self) -> dict[str, str]:

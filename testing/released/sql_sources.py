@@ -1,5 +1,6 @@
 """The PostgreSQL, MySQL and SQL Server sources of resume.py, which have the same table and the same changes."""
 
+import hashlib
 import json
 import os
 import struct
@@ -156,6 +157,39 @@ class PostgresSource(SqlSource):
         return {"table": [oid, table | live]}
 
 
+class PinnedPostgresSource(PostgresSource):
+    """Publishes all tables, and gives each commit the same OIDs and transaction id in every PostgreSQL version.
+
+    Table and column ids contain OIDs, and the state also has transaction ids. Both can therefore be used unchanged.
+    """
+
+    # More OIDs and transaction ids than one commit and the connector use.
+    STEP = 50
+
+    def __init__(self, name: str, folder: Path, cleanup: ExitStack) -> None:
+        self.next_oid, self.next_xid = 16400, 1000
+        super().__init__(name, folder, cleanup)
+        self.commit(f"""DROP PUBLICATION {name};
+            CREATE PUBLICATION {name} FOR ALL TABLES WITH (publish_via_partition_root = true)""")
+
+    def commit(self, statement: str) -> None:
+        self.sql(f"""
+            DO $$ DECLARE used oid := 0; BEGIN
+                WHILE used < {self.next_oid - 1} LOOP used := lo_create(0); PERFORM lo_unlink(used); END LOOP;
+                WHILE txid_current() < {self.next_xid - 1} LOOP COMMIT; END LOOP;
+                ASSERT used = {self.next_oid - 1};
+            END $$;
+            BEGIN; DO $$ BEGIN ASSERT txid_current() = {self.next_xid}; END $$; {statement}; COMMIT""")
+        self.next_oid += self.STEP
+        self.next_xid += self.STEP
+
+    def localise_state(self, entry: Json) -> Json:
+        oid, table = entry.get("table", (0, None))
+        # A TOAST table gets its OID after the table's constraints, of which PostgreSQL 18 has more.
+        toast = table and self.sql(f"SELECT reltoastrelid FROM pg_class WHERE oid = {oid}")
+        return {"table": [oid, table | {"toast": int(toast)}]} if toast else entry
+
+
 class MySqlSource(SqlSource):
     """A real MariaDB server."""
 
@@ -233,5 +267,17 @@ class SqlServerSource(SqlSource):
         if "table" not in entry:
             return entry
         name, table = entry["table"]
-        created = microseconds(self.session.value("SELECT create_date FROM cdc.change_tables"))
+        query = f"SELECT create_date FROM cdc.change_tables WHERE object_id = {table['capture']['instance']}"
+        created = microseconds(self.session.value(query))
         return {"table": [name, table | {"capture": table["capture"] | {"created": created}}]}
+
+    def table_id(self, table: str) -> str:
+        """Returns the id that version 0.3.0 derives from a table's creation time. Later versions must keep it."""
+        query = f"SELECT object_id, create_date FROM sys.tables WHERE name = '{table.removeprefix('dbo.')}'"
+        ((number, created),) = self.session.run(query)
+        return hashlib.sha256(f"shop\0{number}\0{microseconds(created)}\0".encode()).hexdigest()[:16]
+
+    def localise_description(self, description: Json) -> Json:
+        if "identity" not in description:
+            return description
+        return description | {"identity": description["identity"] | {"id": self.table_id(description["table"])}}

@@ -35,10 +35,11 @@ def settings(server: Highwater) -> str:
 
 def topic_command(server: Highwater, *arguments: str) -> str:
     """Runs `highwater topic` as the administrator."""
+    assert server.login
     properties = server.folder / "client.properties"
     properties.write_text(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n"
-        f"sasl.username={ROOT.user}\nsasl.password={ROOT.password}\n"
+        f"sasl.username={server.login.user}\nsasl.password={server.login.password}\n"
     )
     return server.cli("topic", "--kafka-config", properties, *arguments)
 
