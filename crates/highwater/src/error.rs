@@ -39,6 +39,17 @@ pub(crate) struct CliError {
     pub(crate) kept: String,
     #[serde(rename = "do")]
     pub(crate) remedy: String,
+    #[serde(skip)]
+    pub(crate) details: Box<Details>,
+}
+
+/// The facts about a failure on which a caller can base a decision. They are not printed.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    /// The configuration keys that the server rejected, or that its findings concern.
+    keys: Vec<String>,
+    /// The commands that remove what the failed command has created.
+    pub(crate) removal: Option<String>,
 }
 
 impl CliError {
@@ -49,6 +60,7 @@ impl CliError {
             what: mask_url_passwords(&what.into()),
             kept: String::new(),
             remedy: String::new(),
+            details: Box::default(),
         }
     }
 
@@ -59,6 +71,22 @@ impl CliError {
 
     pub(crate) fn remedy(mut self, remedy: impl Into<String>) -> Self {
         self.remedy = mask_url_passwords(&remedy.into());
+        self
+    }
+
+    pub(crate) fn about_keys<'a>(mut self, keys: impl IntoIterator<Item = &'a str>) -> Self {
+        self.details.keys = keys.into_iter().map(str::to_owned).collect();
+        self
+    }
+
+    pub(crate) fn is_about(&self, key: &str) -> bool {
+        self.details.keys.iter().any(|own| own == key)
+    }
+
+    /// Appends the commands that remove what the error reports as kept.
+    pub(crate) fn removable_by(mut self, commands: String) -> Self {
+        self.kept = format!("{}; to remove them: {commands}", self.kept);
+        self.details.removal = Some(commands);
         self
     }
 

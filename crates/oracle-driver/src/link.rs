@@ -47,6 +47,8 @@ pub(crate) struct Link {
     timeout: Duration,
     /// The deadline for all statements, if [`Self::end_by`] has set one.
     end: Option<Instant>,
+    /// The view of the last query that failed, until a caller takes it.
+    pub(crate) failed_view: Option<String>,
 }
 
 impl Link {
@@ -82,7 +84,7 @@ impl Link {
         thread.spawn(serve).map_err(|error| lost(format!("cannot start a thread: {error}")))?;
         let patience = LOGON_TIMEOUT.min(timeout);
         let release = logon.recv_timeout(patience).map_err(|_| lost(silence(patience)))??;
-        Ok(Self { requests: Some(requests), release, timeout, end: None })
+        Ok(Self { requests: Some(requests), release, timeout, end: None, failed_view: None })
     }
 
     /// Sets the session's NLS formats. LogMiner renders values in them, and the default drops the
@@ -175,7 +177,8 @@ impl Link {
             |error: SessionError| SessionError { message: format!("{view}: {error}"), ..error };
         self.run((query, Some(VIEW_FETCH_ROWS)), timeout, &mut take)
             .map_err(as_lost)
-            .map_err(named)?;
+            .map_err(named)
+            .inspect_err(|_| self.failed_view = Some(view.clone()))?;
         Ok(all)
     }
 

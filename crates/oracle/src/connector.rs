@@ -15,6 +15,7 @@ use highwater_connector::{
 
 use crate::mining::MiningError;
 use crate::position::{Position, check_move};
+use crate::session::SessionError;
 use crate::session_factory::{self, Sessions};
 use crate::settings::{
     INHERITED_CLASS, Settings, debezium, definition, fingerprint, own_topics, problems, routing,
@@ -191,8 +192,10 @@ impl SourceConnector for OracleConnector {
         let (settings, stored) = (checked(config)?, offset.map(Position::read).transpose()?);
         let sessions = Arc::clone(&self.sessions);
         session_factory::aside(move || {
-            let found = sessions.examine(&settings, stored.as_ref(), DOCTOR_TIMEOUT);
-            let mut found = found.map_err(|error| OracleError::from(MiningError::from(error)))?;
+            let mut found = match sessions.examine(&settings, stored.as_ref(), DOCTOR_TIMEOUT) {
+                Ok(found) => found,
+                Err(error) => return Ok(vec![failed_login(error)]),
+            };
             if stored.is_none() && settings.mining.start_scn.is_some() {
                 let error = session_factory::try_first_start(&*sessions, &settings).err();
                 found.extend(error.map(|error| Finding::from_error(&error.into())));
@@ -258,6 +261,16 @@ impl SourceConnector for OracleConnector {
     fn task(&self, config: &Config) -> Result<Box<dyn SourceTask>, ConnectorError> {
         Ok(Box::new(OracleTask::new(checked(config)?, Arc::clone(&self.sessions))))
     }
+}
+
+/// Returns the finding for a session that cannot be opened, with the keys to check as its subject.
+fn failed_login(error: SessionError) -> Finding {
+    const INVALID_CREDENTIALS: u32 = 1017;
+    let keys = match error.ora {
+        Some(INVALID_CREDENTIALS) => "cdc.database.user\ncdc.database.password",
+        _ => "cdc.database.user\ncdc.database.host",
+    };
+    Finding::from_error(&OracleError::from(MiningError::from(error)).into()).about(keys)
 }
 
 fn checked(config: &Config) -> Result<Settings, ConnectorError> {

@@ -353,6 +353,22 @@ class GuidedStart(ConsoleTest):
                 may_answer.set()
             self.assertIn("signing_secret", first.result())
 
+    def test_a_mistyped_exclusion_is_reported_by_its_key(self):
+        shop = shop_with_cards("mistyped")
+        refusal = self.refusal("/check", source=url(shop.name), exclude_columns=["customers.crad"])
+        self.assertIn('"keys":["column.exclude.list"]', refusal)
+
+    def test_a_mistyped_exclusion_is_rejected_even_if_the_warning_omits_it(self):
+        database = mysql.Database()
+        self.addCleanup(database.stop)
+        database.start()
+        database.run("CREATE DATABASE many; CREATE TABLE many.t (id INT PRIMARY KEY, card TEXT)")
+        source = f"mariadb://{mysql.CAPTURE}:{mysql.CAPTURE_PASSWORD}@127.0.0.1:{database.port}/many"
+        # The warning lists only ten patterns, and masks come first.
+        masks = ",".join(f"many.t.gone{number}" for number in range(10))
+        flags = f"--exclude-columns t.crad --set column.mask.with.3.chars={masks} --count 0"
+        self.assertIn("correct --exclude-columns", self.server.shell(f"highwater capture {source} {flags}", code=1))
+
     def test_oracle_columns_are_not_excluded_without_confirmation(self):
         source = self.closed.replace("http://", "oracle://u:p@") + "/d"
         self.assertIn("cannot be confirmed", self.refusal("", source=source, exclude_columns=["t.crad"]))

@@ -9,7 +9,7 @@ use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use super::code;
 use super::hosts::HostList;
 use super::options::Options;
-use super::required_auth::{NOT_ALLOWED, allowed_methods};
+use super::required_auth::{MethodNotAllowed, allowed_methods};
 use super::tls::{ChannelBindingMode, Tls, binding_unavailable};
 use super::transport::{Established, Transport};
 
@@ -126,13 +126,14 @@ impl Login {
             config.password(&self.password);
         }
         config.connect_raw(transport, Established).await.map_err(|error| {
-            // The client library has no kind for this error.
-            let cause = std::error::Error::source(&error).map(ToString::to_string);
-            match cause.as_deref() {
+            let cause = std::error::Error::source(&error);
+            let is_method_rejected = cause.and_then(MethodNotAllowed::within).is_some();
+            match cause.map(ToString::to_string).as_deref() {
+                // The client library has no kind for this error.
                 Some("server did not use channel binding") => {
                     LoginError::Transport(binding_unavailable(&self.host))
                 }
-                Some(what) if what.starts_with(NOT_ALLOWED) => LoginError::Transport(
+                Some(what) if is_method_rejected => LoginError::Transport(
                     ConnectorError::stop(
                         code::LOGIN,
                         ErrorKind::Source,

@@ -1,6 +1,9 @@
 //! Enforces libpq's `require_auth`, which limits the authentication methods that a server may ask
 //! for. No I/O.
 
+use std::error::Error;
+use std::{fmt, io};
+
 use crate::url::parameters::normalized;
 
 /// The methods that Highwater implements, each with the code of the server's request for it. Code 0
@@ -10,8 +13,28 @@ const METHODS: [(&str, u32); 4] = [("none", 0), ("password", 3), ("md5", 5), ("s
 /// The other methods that libpq knows.
 const UNIMPLEMENTED: [&str; 3] = ["gss", "sspi", "oauth"];
 
-/// The start of the message about a method that is not allowed.
-pub(super) const NOT_ALLOWED: &str = "require_auth does not allow";
+/// The error for an authentication method that `require_auth` excludes.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct MethodNotAllowed(&'static str);
+
+impl MethodNotAllowed {
+    /// Finds this error in the I/O error with which the transport ends the login.
+    pub(super) fn within<'a>(cause: &'a (dyn Error + 'static)) -> Option<&'a Self> {
+        cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()
+    }
+}
+
+impl fmt::Display for MethodNotAllowed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(method) = self;
+        write!(
+            f,
+            "require_auth does not allow the server's authentication method, which is {method}"
+        )
+    }
+}
+
+impl Error for MethodNotAllowed {}
 
 /// Returns the methods that a value of `require_auth` allows, or no method if the value is empty.
 ///
@@ -65,7 +88,7 @@ impl AuthGuard {
     ///
     /// # Errors
     /// If the server uses a method that is not allowed.
-    pub(super) fn inspect(&mut self, bytes: &[u8]) -> Result<bool, String> {
+    pub(super) fn inspect(&mut self, bytes: &[u8]) -> Result<bool, MethodNotAllowed> {
         for byte in bytes {
             if self.remaining > 0 {
                 self.remaining -= 1;
@@ -90,11 +113,11 @@ impl AuthGuard {
         Ok(false)
     }
 
-    fn check(&mut self, code: u32) -> Result<(), String> {
+    fn check(&mut self, code: u32) -> Result<(), MethodNotAllowed> {
         let is_answered = std::mem::replace(&mut self.has_request, true) && code == 0;
         match METHODS.into_iter().find(|(_, own)| *own == code) {
             Some((method, _)) if !is_answered && !self.allowed.contains(&method) => {
-                Err(format!("{NOT_ALLOWED} the server's authentication method, which is {method}"))
+                Err(MethodNotAllowed(method))
             }
             // Any other code continues SCRAM, or asks for a method that the client rejects.
             _ => Ok(()),
@@ -114,6 +137,13 @@ mod tests {
         let bytes = b"N\0\0\0\x05R".iter().copied().chain(requests);
         let mut outcomes = bytes.map(|byte| guard.inspect(&[byte]));
         outcomes.find(|outcome| *outcome != Ok(false)) == Some(Ok(true))
+    }
+
+    #[test]
+    fn a_rejected_method_is_recognized_by_its_type() {
+        let md5 = || MethodNotAllowed("md5");
+        assert_eq!(MethodNotAllowed::within(&io::Error::other(md5())), Some(&md5()));
+        assert_eq!(MethodNotAllowed::within(&io::Error::other(md5().to_string())), None);
     }
 
     #[test]

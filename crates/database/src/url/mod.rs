@@ -118,6 +118,11 @@ pub fn url_scheme(text: &str) -> String {
 }
 
 impl DatabaseUrl {
+    /// Returns true if a connection string is a list of properties, such as `Host=db;Database=shop`.
+    pub fn is_property_list(text: &str) -> bool {
+        matches!(Syntax::of(unwrapped_url(text)), Syntax::Properties)
+    }
+
     /// Splits a connection string, which may be in quotes or follow `NAME=`. The scheme of the
     /// result is that of [`url_scheme`].
     ///

@@ -55,6 +55,8 @@ pub(crate) struct Api {
     pub(crate) url: String,
     /// The headers sent with every request: `Authorization`, if the user gave credentials.
     pub(crate) headers: HeaderMap,
+    /// The words that refer to the server in an error message.
+    noun: &'static str,
     authority: Authority,
     tls: Option<ClientTls>,
     /// Whether a request has been sent. Only the first request waits for the server to start.
@@ -96,6 +98,7 @@ impl Api {
         Self {
             url,
             headers: HeaderMap::new(),
+            noun: "a Highwater server",
             authority,
             tls: None,
             is_used: AtomicBool::new(true),
@@ -126,7 +129,8 @@ impl Api {
         });
         let headers = basic.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
         let tls = secure.then(ClientTls::default);
-        Ok(Self { headers, tls, ..Self::new(url, authority) })
+        // The caller's message names the server first.
+        Ok(Self { headers, tls, noun: "it", ..Self::new(url, authority) })
     }
 
     /// Sends a command's first request, and retries it while the server is still starting. A retry
@@ -332,7 +336,7 @@ impl Api {
     }
 
     fn unreachable(&self, cause: String) -> CliError {
-        let what = format!("cannot reach a Highwater server at {}: {cause}", self.url);
+        let what = format!("cannot reach {} at {}: {cause}", self.noun, self.url);
         CliError::new(Exit::Unreachable, UNREACHABLE, what).kept(self.unsent()).remedy(
             "start a server with `highwater server`, or pass its address with --url; run highwater \
                  doctor to find the cause",
@@ -507,6 +511,12 @@ mod tests {
         for error in [read, delete(&api).await.unwrap_err()] {
             assert_eq!((&*error.code, &*error.kept), (SERVER_SILENT, "nothing was changed"));
         }
+    }
+
+    #[test]
+    fn a_third_party_server_is_not_called_highwater() {
+        let error = Api::foreign("connect:8083").unwrap().unreachable("why".to_owned());
+        assert_eq!(error.what, "cannot reach it at http://connect:8083: why");
     }
 
     #[test]

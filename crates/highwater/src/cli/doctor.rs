@@ -149,11 +149,16 @@ fn text(report: &Value) -> String {
 /// Fails if any of the doctor's `findings` is an error. The message lists those findings, followed
 /// by the SQL that fixes them.
 pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliError> {
+    prerequisites_of("source", findings, next)
+}
+
+/// Fails as [`prerequisites`] does. `role` is `source` or `target`.
+pub(crate) fn prerequisites_of(role: &str, findings: &[Value], next: &str) -> Result<(), CliError> {
     let errors: Vec<&Value> = findings.iter().filter(|it| it["severity"] == "error").collect();
     let Some(first) = errors.first() else { return Ok(()) };
     let mut what = match errors.len() {
-        1 => "the source is not ready".to_owned(),
-        count => format!("the source is not ready, for {count} reasons"),
+        1 => format!("the {role} is not ready"),
+        count => format!("the {role} is not ready, for {count} reasons"),
     };
     for (number, finding) in (1..).zip(&errors) {
         let [code, problem] = ["code", "what"].map(|key| output::plain(&finding[key]));
@@ -172,7 +177,13 @@ pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliErr
             "run this SQL in the database as an administrator, fix any other problems, then {next}\n{sql}"
         ),
     };
-    Err(CliError::unchanged(Exit::Failed, &output::plain(&first["code"]), what).remedy(remedy))
+    let error = CliError::unchanged(Exit::Failed, &output::plain(&first["code"]), what);
+    Err(error.remedy(remedy).about_keys(errors.into_iter().flat_map(keys)))
+}
+
+/// Returns the configuration keys that a validation's finding concerns.
+pub(crate) fn keys(finding: &Value) -> impl Iterator<Item = &str> {
+    output::items(&finding["keys"]).iter().filter_map(Value::as_str)
 }
 
 /// Returns a finding's remedy without its SQL, and without the steps that need a connector.
@@ -246,6 +257,16 @@ mod tests {
             found.contains(&"KAFKA_ADDRESS_TAKEN".into()) && found.contains(&HTTP_ADDRESS.into()),
             "{found:?}"
         );
+    }
+
+    #[test]
+    fn unmet_prerequisites_have_the_role_and_the_keys_of_their_errors() {
+        let finding =
+            |severity: &str, key: &str| serde_json::json!({ "severity": severity, "keys": [key] });
+        let findings = [finding("warning", "a"), finding("error", "b")];
+        let error = prerequisites_of("target", &findings, "retry").unwrap_err();
+        assert!(error.what.starts_with("the target is not ready"), "{error:?}");
+        assert!(error.is_about("b") && !error.is_about("a"));
     }
 
     #[test]

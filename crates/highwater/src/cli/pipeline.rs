@@ -59,6 +59,13 @@ pub(super) struct Pipeline {
     pub(super) has_same_hosts: bool,
 }
 
+/// Advice on repairing tables that differ.
+pub(super) struct Advice {
+    pub(super) text: String,
+    /// Whether the text recommends a snapshot. The console then offers a button for it.
+    pub(super) has_snapshot: bool,
+}
+
 impl Pipeline {
     /// Returns the pipelines that replicate from `source` to `target`. Databases are matched by
     /// database name only, not by host.
@@ -131,7 +138,7 @@ impl Pipeline {
 
     /// Returns advice for the user on repairing the tables that differ between source and target.
     /// Recommends a snapshot only for tables that a snapshot can repair.
-    pub(super) fn advice(&self, tables: &[Listed], different: &[&TableReport]) -> String {
+    pub(super) fn advice(&self, tables: &[Listed], different: &[&TableReport]) -> Advice {
         let captured = selected(&self.source.config, tables).unwrap_or_else(|_| tables.to_vec());
         let (mut sentences, mut repairable) = (Vec::new(), Vec::new());
         for report in different {
@@ -152,7 +159,7 @@ impl Pipeline {
                 repairable.join(" ")
             ));
         }
-        sentences.join("; ")
+        Advice { text: sentences.join("; "), has_snapshot: !repairable.is_empty() }
     }
 
     /// Returns the reason why a new snapshot would not make a target table equal to its source
@@ -190,5 +197,44 @@ impl Pipeline {
         } else {
             return None;
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_verify::TableName;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_offered_only_if_it_repairs_the_table() {
+        let name = TableName { schema: "s".to_owned(), table: "t".to_owned() };
+        let report = TableReport {
+            source: name.clone(),
+            target: name.clone(),
+            is_missing: true,
+            missing_columns: Vec::new(),
+            ignored_columns: Vec::new(),
+            rows: 0,
+            fetched: 0,
+            counts: [0; 4],
+            differences: Vec::new(),
+            is_abandoned: false,
+            error: None,
+        };
+        let tables = [Listed { name, is_partitioned: false, ancestors: Vec::new() }];
+        let connector = |config| Connector { name: "shop".to_owned(), config };
+        for (sink, expected) in [(json!({}), true), (json!({ "schema.evolution": "none" }), false)]
+        {
+            let pipeline = Pipeline {
+                source: connector(json!({})),
+                sink: connector(sink),
+                has_same_hosts: true,
+            };
+            let Advice { text, has_snapshot } = pipeline.advice(&tables, &[&report]);
+            assert_eq!(has_snapshot, expected, "{text}");
+            assert_eq!(text.ends_with("highwater snapshot shop s.t"), expected, "{text}");
+        }
     }
 }

@@ -190,17 +190,17 @@ async fn columns(
     if !unreadable.is_empty() {
         report.errors.push(cannot_select(session, &unreadable).await?);
     }
-    let unmatched = list(
-        endpoint.settings.shared.options.columns.unmatched(&columns).into_iter().map(str::to_owned),
-    );
+    let unmatched = endpoint.settings.shared.options.columns.unmatched(&columns);
     report.findings.extend((!unmatched.is_empty()).then(|| {
-        let what = format!("the rule for {unmatched} matches no captured column");
+        let patterns = list(unmatched.iter().copied().map(str::to_owned));
+        let what = format!("the rule for {patterns} matches no captured column");
         warning(
             code::CONFIG,
             what,
             "a column that was meant to be hidden may be delivered",
             "write the pattern as database.table.column",
         )
+        .about(unmatched.join("\n"))
     }));
     if !inexact.is_empty() && report.variables.get("binlog_row_metadata") != "FULL" {
         let what =

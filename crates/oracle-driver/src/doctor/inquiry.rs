@@ -32,12 +32,13 @@ impl Inquiry {
         &mut self,
         question: impl FnOnce(&mut Link) -> Result<T, SessionError>,
     ) -> Option<T> {
-        let error = match question(self.link()?) {
+        let answer = question(self.link()?);
+        let view = self.link.failed_view.take();
+        let is_denied = self.denied.iter().any(|denied| view.as_deref() == Some(*denied));
+        match answer {
             Ok(answer) => return Some(answer),
-            Err(error) => error.message,
-        };
-        if !self.denied.iter().any(|view| error.starts_with(&format!("{view}:"))) {
-            self.failures.push(error);
+            Err(error) if !is_denied => self.failures.push(error.message),
+            Err(_) => {}
         }
         None
     }

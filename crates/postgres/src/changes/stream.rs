@@ -193,7 +193,7 @@ impl Stream {
             if error.retry == Retry::Never {
                 self.engine.give_up(items);
             }
-            return Err(self.with_remedy(error));
+            return Err(error);
         }
         if std::mem::take(&mut self.engine.wants_survey) {
             watch.hurry();
@@ -220,7 +220,7 @@ impl Stream {
         let barrier = barriers.into_iter().flatten().min().unwrap_or(Lsn(u64::MAX));
         let mut taken = 0_usize;
         while items.len() < POLL_RECORDS {
-            let Some(event) = self.input.next().await? else {
+            let Some(event) = self.input.next().await.map_err(|it| self.with_remedy(it))? else {
                 let is_due =
                     self.engine.is_between_transactions() && self.engine.floor() >= barrier;
                 let wait = deadline.saturating_duration_since(Instant::now());
@@ -228,7 +228,7 @@ impl Stream {
                 if !items.is_empty()
                     || is_due
                     || wait.is_zero() && taken > 0
-                    || !self.input.receive(wait).await?
+                    || !self.input.receive(wait).await.map_err(|it| self.with_remedy(it))?
                 {
                     break;
                 }
@@ -434,8 +434,10 @@ impl Stream {
 
     /// Adds a remedy to the server's error about a value that it cannot convert to UTF-8. The
     /// remedy is to skip the transaction, because the server cannot send it.
+    ///
+    /// `error` must come from the replication stream. Other value errors have their own remedies.
     fn with_remedy(&self, mut error: ConnectorError) -> ConnectorError {
-        if error.code != code::VALUE || !error.what.starts_with("streaming: ") {
+        if error.code != code::VALUE {
             return error;
         }
         let Some(commit) = self.engine.open_commit() else { return error };

@@ -238,6 +238,7 @@ pub(super) fn of_column_rules(settings: &Settings, inventory: &Inventory) -> Vec
             "the column that was meant is delivered as it is, and is not the record key",
             "write the pattern as schema.table.column; remove it only if no renamed column relies on it",
         )
+        .about(pattern)
     });
     let is_missing =
         |_: &&String| !inventory.outputs().any(|it| settings.is_signal_table(&it.name));

@@ -184,15 +184,34 @@ impl ToSql for Parameter<'_> {
     }
 }
 
+/// A failure to open a connection. Rejected credentials and TLS errors have the same error code.
+pub(crate) struct LoginError {
+    pub(crate) error: ConnectorError,
+    pub(crate) has_wrong_credentials: bool,
+}
+
+impl From<ConnectorError> for LoginError {
+    fn from(error: ConnectorError) -> Self {
+        Self { error, has_wrong_credentials: false }
+    }
+}
+
 impl Connection {
     pub(crate) async fn open(login: &Login) -> Result<Self> {
+        Self::try_open(login).await.map_err(|failure| failure.error)
+    }
+
+    pub(crate) async fn try_open(login: &Login) -> Result<Self, LoginError> {
         let (host, port) = (&login.host, login.port);
         let opened = timeout(login.connect_timeout, log_in(login)).await.map_err(|_| {
             let seconds = login.connect_timeout.as_secs();
             transient(format!("SQL Server at {host}:{port} did not answer within {seconds} s"))
         })?;
-        let mut connection = opened.map_err(|error| refusal(login, error))?;
-        connection.all(sql::SESSION).await?;
+        let mut connection = opened.map_err(|error| LoginError {
+            has_wrong_credentials: rejects_credentials(&error),
+            error: refusal(login, error),
+        })?;
+        connection.all(sql::SESSION).await.map_err(ConnectorError::from)?;
         Ok(connection)
     }
 
@@ -297,6 +316,10 @@ async fn log_in_at(
     result
 }
 
+fn rejects_credentials(error: &Error) -> bool {
+    matches!(error.code(), Some(18_452 | 18_456 | 18_470 | 18_486..=18_488))
+}
+
 /// Converts a failed login to an error. A rejected password is not retried, so that the account is
 /// not locked (rule R8).
 fn refusal(login: &Login, error: Error) -> ConnectorError {
@@ -310,14 +333,10 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
     let what = format!("cannot log in to database {database} at {host}:{port}: {text}");
     let stop = |remedy| ConnectorError::stop(code::LOGIN, ErrorKind::Source, &what, remedy);
     match error {
-        Error::Server(error)
-            if matches!(error.code(), 18_452 | 18_456 | 18_470 | 18_486..=18_488) =>
-        {
-            stop(format!(
-                "check database.user and database.password, then: highwater connector restart \
+        _ if rejects_credentials(&error) => stop(format!(
+            "check database.user and database.password, then: highwater connector restart \
                  {CONNECTOR_NAME}"
-            ))
-        }
+        )),
         // The database is also unavailable during a failover or a restore.
         Error::Server(error) if error.code() == 4_060 => ConnectorError {
             remedy: format!(

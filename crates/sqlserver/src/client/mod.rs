@@ -6,5 +6,5 @@ mod platform;
 mod prelogin;
 pub(crate) mod sql;
 
-pub(crate) use connection::{Connection, Failure, Fields, NO_TLS, Page};
+pub(crate) use connection::{Connection, Failure, Fields, LoginError, NO_TLS, Page};
 pub(crate) use platform::Platform;

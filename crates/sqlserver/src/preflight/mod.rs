@@ -10,8 +10,8 @@ use highwater_cdc::source::{SnapshotMode, StoredOffset as _};
 use highwater_connector::{ConnectorError, Finding, Retry, Severity, SourceOffset};
 
 use crate::catalog::{Database, capture_job, user_tables};
-use crate::client::NO_TLS;
 use crate::client::sql::{self, remedy};
+use crate::client::{Connection, LoginError, NO_TLS};
 use crate::error::{Result, code, lost_position};
 use crate::offset::{Lsn, Offset};
 use crate::settings::{DIALECT, Settings};
@@ -64,7 +64,14 @@ pub(crate) async fn examine(
     settings: &Settings,
     stored: Option<&SourceOffset>,
 ) -> Result<Vec<Finding>> {
-    let (mut session, offset) = (Session::open(settings).await?, stored_offset(settings, stored)?);
+    let mut session = match Connection::try_open(&settings.login).await {
+        Ok(connection) => Session::new(connection, settings).await?,
+        Err(LoginError { error, has_wrong_credentials: true }) => {
+            return Ok(vec![Finding::from_error(&error).about("database.user\ndatabase.password")]);
+        }
+        Err(LoginError { error, .. }) => return Err(error),
+    };
+    let offset = stored_offset(settings, stored)?;
     let mut errors: Vec<ConnectorError> = Vec::new();
     let resumes = matches!(settings.source.snapshot, SnapshotMode::Initial | SnapshotMode::NoData);
     match &offset {

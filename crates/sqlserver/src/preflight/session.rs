@@ -19,7 +19,10 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) async fn open(settings: &Settings) -> Result<Self> {
-        let mut connection = Connection::open(&settings.login).await?;
+        Self::new(Connection::open(&settings.login).await?, settings).await
+    }
+
+    pub(super) async fn new(mut connection: Connection, settings: &Settings) -> Result<Self> {
         let database = Database::read(&mut connection).await?;
         if !database.has_cdc {
             let all = user_tables(&mut connection).await?;

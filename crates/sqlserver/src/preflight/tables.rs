@@ -266,7 +266,7 @@ pub(crate) fn warnings(
     let unmatched = settings.source.options.columns.unmatched(&columns);
     findings.extend(unmatched.into_iter().filter(|_| settings.version_base == 0).map(|pattern| {
         let what = format!("the column pattern {pattern} matches no captured column");
-        warning(what, "the rule has no effect", "write it as schema.table.column")
+        warning(what, "the rule has no effect", "write it as schema.table.column").about(pattern)
     }));
     findings
 }

@@ -12,6 +12,7 @@ mod dead_letters;
 mod definitions;
 mod edit_plan;
 mod error;
+mod findings;
 pub(crate) mod forward;
 mod key_groups;
 mod loggers;

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::definitions::{self, KeyDefinition};
+use super::findings::KeyedFinding;
 use super::request::{Body, Configuration, Params, Segments, truth};
 use super::{Answer, App, config_keys};
 use crate::config::keys;
@@ -142,7 +143,9 @@ pub(crate) async fn validate(
     }
     if let Some(plan) = planned.ok().filter(|plan| query.connect && plan.sink().is_none()) {
         let findings = Box::pin(herder.check_source(&plan, false)).await?;
-        let findings: Vec<_> = findings.into_iter().map(|it| it.of(&plan.name)).collect();
+        let names: Vec<_> = keys.iter().map(|key| key.name.as_str()).collect();
+        let keyed = |finding| KeyedFinding::new(finding, &plan.name, &names, &given);
+        let findings: Vec<_> = findings.into_iter().map(keyed).collect();
         verdict["highwater"]["findings"] = json!(findings);
     }
     Ok(Json(verdict))

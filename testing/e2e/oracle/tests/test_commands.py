@@ -6,6 +6,7 @@ import json
 
 from testing.e2e.oracle.tests.pipeline import PipelineTest, read_tables
 from testing.e2e.verify.engines import Schema
+from testing.support.server import RestError
 
 
 class Commands(PipelineTest):
@@ -20,6 +21,14 @@ class Commands(PipelineTest):
         done = self.cli(*words)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout + done.stderr
+
+    def test_a_wrong_password_is_reported_by_its_key_and_ends_the_inspection(self):
+        url = self.url("c##cdc:wrong")
+        self.assertIn("ORACLE_PASSWORD", self.cli("capture", url).stderr)
+        with self.assertRaises(RestError) as raised:
+            self.server.rest("POST", "/highwater/v1/pipelines/source", {"source": url})
+        self.assertIn('"keys":["cdc.database.password","cdc.database.user"]', str(raised.exception))
+        self.assertNotIn('"tables"', str(raised.exception))
 
     def test_capture_prints_rows_and_recognises_its_connector(self):
         printed = self.cli("capture", self.url(), "--print").stdout

@@ -56,6 +56,16 @@ class Switched(SourceTest):
         self.assertIn("SQLSERVER_LOGIN", self.refusal({"database.password": "Wrong-password-1"}))
         self.assertLessEqual(len(self.statements()), 3)
 
+    def test_findings_name_the_keys_that_they_concern(self):
+        def keys(settings):
+            path = "/connector-plugins/sqlserver/config/validate?connect=true"
+            verdict = self.server.rest("PUT", path, self.config(settings) | {"name": self.name})
+            return [key for finding in verdict["highwater"]["findings"] for key in finding.get("keys", [])]
+
+        self.assertEqual(keys({"column.exclude.list": "dbo.zz_marker.crad"}), ["column.exclude.list"])
+        self.assertEqual(keys({"database.password": "Wrong-password-1"}), ["database.password", "database.user"])
+        self.assertEqual(keys({"driver.encrypt": "true"}), [])
+
     def test_a_table_without_a_grant_is_not_skipped(self):
         self.table("t", "id int PRIMARY KEY")
         self.sql(f"REVOKE SELECT ON SCHEMA::dbo FROM {READER}; GRANT SELECT ON zz_marker TO {READER}")

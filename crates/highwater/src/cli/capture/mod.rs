@@ -1,6 +1,7 @@
 //! `highwater capture`: creates a source connector and a stream for a database URL, and prints the
 //! database's changes. Depends on the `connector`, `stream` and `server` modules.
 
+mod findings;
 pub(super) mod follow;
 pub(super) mod plan;
 pub(super) mod webhook;
@@ -25,11 +26,9 @@ use crate::error::{CliError, Exit};
 use crate::output::{self, Output, shell_word};
 use crate::server::{self, Plugins};
 use crate::settings::{AllowedEntry, ServerFlags};
+use findings::{is_busy, is_login_refused, reject_unmatched_columns};
 use plan::{EXCLUDED_COLUMNS, PASSWORD, Plan, Request, TABLES, TRAIL};
 use webhook::{Address, Webhook};
-
-/// The text by which a PostgreSQL source's error shows that a statement waited too long for a lock.
-const LOCK_TIMEOUT: &str = "(SQLSTATE 55P03)";
 
 /// Error codes with which the database checks report that a requested table cannot be captured.
 const TABLE_CODES: [&str; 6] = [
@@ -220,15 +219,6 @@ pub(super) fn existing(answer: Result<Value, CliError>) -> Result<Option<Value>,
     }
 }
 
-fn is_login_refused(findings: &[Value]) -> bool {
-    findings.iter().any(|it| match it["code"].as_str() {
-        // This code also reports TLS errors.
-        Some("SQLSERVER_LOGIN") => output::plain(&it["do"]).contains(PASSWORD),
-        _ if output::plain(&it["what"]).contains("ORA-01017") => true,
-        code => matches!(code, Some("PG_LOGIN_REFUSED" | "MYSQL_LOGIN_REFUSED")),
-    })
-}
-
 /// Builds the source connector's configuration, and has the server check it against the database.
 /// Prompts for a password if the database requires one. Creates nothing.
 pub(super) async fn checked_config(
@@ -243,7 +233,7 @@ pub(super) async fn checked_config(
         let checked = configs::check(api, &plan.name, &config, true).await;
         // A source that requires a password does not try to log in without one.
         let lacks_password = config[password_key].is_null()
-            && checked.as_ref().is_err_and(|error| error.what.contains(password_key));
+            && checked.as_ref().is_err_and(|error| error.is_about(password_key));
         let with_password = format!(
             "{RETRY}, with the password in {} or in the URL",
             plan.form.password_variable()
@@ -253,14 +243,9 @@ pub(super) async fn checked_config(
             Err(error) if lacks_password => return Err(error.remedy(with_password)),
             checked => checked?.unwrap_or_default(),
         };
-        // The source accepted the login, but locks or load delay the checks. The task repeats them.
-        let is_busy = |finding: &mut Value| {
-            finding["code"] == "SOURCE_SILENT"
-                || output::plain(&finding["what"]).contains(LOCK_TIMEOUT)
-        };
         let old_list = stored.map(|stored| &stored[EXCLUDED_COLUMNS]);
         let has_new_list = plan.excludes_columns && old_list != Some(&config[EXCLUDED_COLUMNS]);
-        if findings.extract_if(.., is_busy).count() > 0 {
+        if findings.extract_if(.., |finding| is_busy(finding)).count() > 0 {
             // The task only warns of a mistyped column, and captures it.
             if has_new_list {
                 let what =
@@ -287,7 +272,7 @@ pub(super) async fn checked_config(
                 *text = text.replace(tables_key, "--tables");
             }
         }
-        let needs_password = lacks_password || is_login_refused(&findings);
+        let needs_password = lacks_password || is_login_refused(&findings, password_key);
         if needs_password && !plan.given.contains_key(password_key) && hosted::can_prompt() {
             let prompt = format!("Password for user {}:", output::plain(&config[user_key]));
             plan.given.insert(password_key.to_owned(), users::typed(&prompt)?.into());
@@ -310,18 +295,6 @@ pub(super) async fn checked_config(
             );
         }
         return Ok(config);
-    }
-}
-
-/// Turns the warning about a pattern of `list` that matches no column into an error, because the
-/// column that a mistyped name was meant to hide would be captured.
-fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
-    for finding in findings {
-        let what = output::plain(&finding["what"]);
-        if what.contains("matches no") && list.split(',').any(|pattern| what.contains(pattern)) {
-            finding["severity"] = "error".into();
-            finding["do"] = "correct --exclude-columns, which takes TABLE.COLUMN".into();
-        }
     }
 }
 
@@ -348,7 +321,9 @@ pub(super) async fn start(
         // Only a login tells whether the stored password is outdated.
         if stored[password] != config[password] {
             let findings = configs::check(api, name, stored, true).await.ok().flatten();
-            changed.extend(findings.is_none_or(|it| is_login_refused(&it)).then_some(password));
+            changed.extend(
+                findings.is_none_or(|it| is_login_refused(&it, password)).then_some(password),
+            );
         }
         if !changed.is_empty() {
             output::note(&format!("connector {name}: replacing {}", changed.join(", ")));

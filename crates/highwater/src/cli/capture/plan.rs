@@ -287,7 +287,7 @@ pub(crate) fn url_form(url: &str, plugins: Plugins) -> Result<&'static dyn UrlFo
         let cause = match scheme.is_empty() {
             // A list of properties has no scheme, and its parser knows the cause.
             true => (DatabaseUrl::parse(url).err())
-                .filter(|cause| !cause.starts_with("it has no scheme"))
+                .filter(|_| DatabaseUrl::is_property_list(url))
                 .unwrap_or_else(|| format!("it has no scheme, such as {known}")),
             false => format!("only {known} are supported"),
         };

@@ -4,7 +4,7 @@ use axum::http::{Method, Uri};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use highwater_connector::SinkConnector as _;
-use highwater_http_sink::{ALLOWED_URLS, HttpSink};
+use highwater_http_sink::{ALLOWED_URLS, AllowedUrls, HttpSink};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::{Value, json};
 
@@ -64,6 +64,12 @@ fn generate_secret() -> Result<String, CliError> {
     Ok(format!("whsec_{}", BASE64_STANDARD.encode(bytes)))
 }
 
+/// Returns true if the server rejected a well-formed URL, which only its allow-list does.
+fn is_not_allowed(error: &CliError, config: &Value) -> bool {
+    let is_valid = |address: Address| AllowedUrls::parse([address.origin.as_str()]).is_ok();
+    error.is_about(URL) && Address::parse(&plain(&config[URL])).is_ok_and(is_valid)
+}
+
 fn is_unauthorized(attempt: &Value) -> bool {
     attempt["status"] == 401 || attempt["status"] == 403
 }
@@ -104,7 +110,7 @@ impl Webhook {
         if let Some(secret) = &generated_secret {
             config[SECRETS] = secret.as_str().into();
         }
-        configs::check(api, &name, &config, false).await.map_err(|error| match error.what.contains(ALLOWED_URLS) {
+        configs::check(api, &name, &config, false).await.map_err(|error| match is_not_allowed(&error, &config) {
             true => error.remedy(format!(
                 "add {ALLOWED_URLS} = [{}] to the server's configuration file, restart the server, and {RETRY}",
                 json!(origin)
@@ -183,5 +189,23 @@ impl Webhook {
             ("Remove", format!("highwater connector delete {target}")),
         ];
         Ok(format!("Sending to {origin} as connector {name}\n{}\n", output::facts(&facts)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_well_formed_url_is_missing_from_the_allow_list() {
+        for (key, url, expected) in [
+            (URL, "https://ann:word@app.example/hooks?a=b", true),
+            (URL, "https://app.example:99999/hooks", false),
+            (URL, "app.example", false),
+            (SECRETS, "https://app.example/hooks", false),
+        ] {
+            let error = CliError::usage("reworded").about_keys([key]);
+            assert_eq!(is_not_allowed(&error, &json!({ URL: url })), expected, "{key} {url}");
+        }
     }
 }

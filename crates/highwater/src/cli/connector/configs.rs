@@ -148,14 +148,16 @@ pub(crate) async fn check(
 /// Returns an error that lists every invalid key in a validation response, or `None` if the
 /// configuration is valid.
 fn refused(name: &str, verdict: &Value) -> Option<CliError> {
-    let keys = verdict["configs"].as_array().into_iter().flatten();
-    let errors = keys.flat_map(|key| output::items(&key["value"]["errors"]));
+    let values = output::items(&verdict["configs"]).iter().map(|key| &key["value"]);
+    let invalid = values.filter(|value| !output::items(&value["errors"]).is_empty());
+    let errors = invalid.clone().flat_map(|value| output::items(&value["errors"]));
     let errors: Vec<String> = errors.map(output::plain).collect();
     if errors.is_empty() {
         return None;
     }
     let what = format!("the configuration of connector {name} is invalid: {}", errors.join("; "));
-    let failure = CliError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
+    let failure = CliError::unchanged(Exit::Refused, "CONFIG_INVALID", what)
+        .about_keys(invalid.filter_map(|value| value["name"].as_str()));
     Some(
         failure.remedy(
             "correct these keys; see docs/reference/configuration.md for their valid values",
@@ -242,6 +244,7 @@ mod tests {
         let failure = refused("x", &verdict(json!(["b is odd", "b is even"]))).unwrap();
         assert_eq!((failure.exit, failure.code.as_str()), (Exit::Refused, "CONFIG_INVALID"));
         assert!(failure.what.ends_with("b is odd; b is even"), "{}", failure.what);
+        assert!(failure.is_about("b") && !failure.is_about("a"));
     }
 
     #[test]

@@ -21,11 +21,7 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CliErro
     let connect = Api::foreign(&arguments.from)?;
     let path = format!("/connectors/{}", segment(&arguments.name));
     let of_connect = |error: CliError| {
-        let what = format!(
-            "Kafka Connect at {}: {}",
-            connect.url,
-            error.what.replace("a Highwater server", "it")
-        );
+        let what = format!("Kafka Connect at {}: {}", connect.url, error.what);
         CliError { what, ..error }
             .remedy("check --from and the connector's name; Kafka Connect 3.5 or later is required")
     };

@@ -24,7 +24,7 @@ use crate::cli::capture::{self, RETRY, variable};
 use crate::cli::connector::configs::patched;
 use crate::cli::endpoint::{Endpoint, selected};
 use crate::cli::lake::{
-    LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, is_history, qualified,
+    LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE, is_history, qualified,
 };
 use crate::cli::routes::hosted;
 use crate::error::CliError;
@@ -37,6 +37,9 @@ const VIA_ROOT: &str = "publish.via.partition.root";
 
 /// The settings with which the server may reach a target that this command cannot.
 const SERVER_ACCESS_KEYS: [&str; 2] = ["iceberg.s3.metadata.endpoint", "iceberg.tls.ca"];
+
+const S3_LOGIN_KEYS: [&str; 3] =
+    ["iceberg.s3.access.key.id", "iceberg.s3.secret.access.key", "iceberg.s3.session.token"];
 
 /// How often a new connector is asked for its first table, before a placeholder is printed instead.
 const EXAMPLE_ATTEMPTS: usize = 10;
@@ -290,12 +293,13 @@ impl Pipeline<'_> {
 
     /// Replaces the general remedy for a folder that is not allowed, and for missing keys.
     fn with_target_remedy(&self, error: CliError) -> CliError {
-        match self.target.url.folders.first() {
-            Some(folder) if error.what.contains(ALLOWED_PATHS) => error.remedy(format!(
+        // The server also rejects a path that cannot be a folder, and allowing it would not help.
+        match self.target.url.folders.first().filter(|folder| folder.join(".").try_exists().is_ok()) {
+            Some(folder) if error.is_about(WAREHOUSE) => error.remedy(format!(
                 "create the folder, and add it to {ALLOWED_PATHS} or start the server with --allow-path {}; then {RETRY}",
                 shell_word(&folder.to_string_lossy())
             )),
-            _ if error.what.contains("access.key") => {
+            _ if S3_LOGIN_KEYS.iter().any(|key| error.is_about(key)) => {
                 error.remedy(format!("{RETRY}, with the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"))
             }
             _ => error,

@@ -80,10 +80,7 @@ pub(super) async fn connect_source(
 /// Has the server check a sink's configuration against its target.
 pub(super) async fn check_sink(api: &Api, name: &str, config: &Value) -> Result<(), CliError> {
     let findings = configs::check(api, name, config, true).await?.unwrap_or_default();
-    doctor::prerequisites(&findings, RETRY).map_err(|error| CliError {
-        what: error.what.replacen("the source", "the target", 1),
-        ..error
-    })
+    doctor::prerequisites_of("target", &findings, RETRY)
 }
 
 pub(super) fn captures_other_tables(name: &str) -> CliError {
@@ -205,11 +202,11 @@ impl Launch<'_> {
 
     /// Adds to an error that both connectors remain, and how to remove them.
     pub(super) fn with_removal(&self, error: CliError) -> CliError {
-        let kept = format!("both connectors; to remove them: {}", self.removal());
-        CliError {
-            kept: [error.kept.as_str(), &kept].join("; ").trim_start_matches("; ").to_owned(),
-            ..error
-        }
+        let kept = match error.kept.as_str() {
+            "" => "both connectors".to_owned(),
+            earlier => format!("{earlier}; both connectors"),
+        };
+        error.kept(kept).removable_by(self.removal())
     }
 
     fn trail(&self) -> String {

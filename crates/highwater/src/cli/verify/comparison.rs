@@ -129,7 +129,7 @@ impl Comparison {
             let what = format!("{} of {} tables differ", different.len(), self.reports.len());
             let advice = match pipeline {
                 _ if self.is_cut_over => CUT_OVER.to_owned(),
-                Some(pipeline) => safe(pipeline.advice(tables, &different)),
+                Some(pipeline) => safe(pipeline.advice(tables, &different).text),
                 None => general_advice(&different),
             };
             return Err(CliError::unchanged(Exit::Failed, DIFFERENT, what).remedy(advice));

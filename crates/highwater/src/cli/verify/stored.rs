@@ -19,9 +19,8 @@ use super::{DIFFERENT, INCOMPLETE};
 use crate::cli::api::Api;
 use crate::cli::endpoint::selected;
 use crate::cli::lake::{CATALOG_URI, LakeTarget, S3_ENDPOINT, is_history, qualified};
-use crate::cli::pipeline::{Connector, Pipeline};
+use crate::cli::pipeline::{Advice, Connector, Pipeline};
 use crate::error::{CliError, Exit};
-use crate::output::shell_word;
 use crate::server::sink_target::{SinkKind, target_settings, uses_url_schema};
 
 /// Maximum time for which a comparison waits until the pipeline has caught up.
@@ -288,13 +287,10 @@ fn remedy(
     report: &TableReport,
 ) -> Value {
     let advice = match comparison.is_cut_over {
-        true => CUT_OVER.to_owned(),
+        true => Advice { text: CUT_OVER.to_owned(), has_snapshot: false },
         false => pipeline.advice(all, &[report]),
     };
-    let [source, table] =
-        [&pipeline.source.name, &qualified(&report.source)].map(|it| shell_word(it));
-    let is_snapshot = advice.ends_with(&format!("run highwater snapshot {source} {table}"));
-    json!({ "snapshot": is_snapshot, "do": advice })
+    json!({ "snapshot": advice.has_snapshot, "do": advice.text })
 }
 
 #[cfg(test)]

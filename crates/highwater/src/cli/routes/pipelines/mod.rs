@@ -129,11 +129,12 @@ fn plan_of(
 /// Checks the source as the commands do. Lists its tables even if a check fails, because another
 /// choice of tables may pass.
 async fn inspect(api: &Api, invocation: &mut Invocation) -> Result<(), CliError> {
-    let checked = capture::checked_config(api, &mut plan(invocation)?, None).await.map(drop);
+    let mut plan = plan(invocation)?;
+    let checked = capture::checked_config(api, &mut plan, None).await.map(drop);
     // Without a session there is no list, and a second failed login could lock the account.
     let stops = |error: &CliError| {
         ["LOGIN", "CONNECTION", "CONFIG_INVALID"].iter().any(|code| error.code.contains(code))
-            || ["ORA-01017", "cannot log in as"].iter().any(|text| error.what.contains(text))
+            || error.is_about(plan.key("database.user"))
     };
     if checked.as_ref().is_err_and(stops) {
         return checked;

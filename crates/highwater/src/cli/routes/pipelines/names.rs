@@ -107,8 +107,25 @@ pub(super) fn with_parts(error: CliError, parts: &[Part]) -> CliError {
     if parts.is_empty() {
         return error;
     }
-    let mut kept = format!("these were created and remain: {}", listed(parts));
-    // The rest of the command's own text says how to remove them.
-    kept.extend(error.kept.find("; to remove them").map(|at| &error.kept[at..]));
-    error.kept(kept)
+    let mut error = error.kept(format!("these were created and remain: {}", listed(parts)));
+    match error.details.removal.take() {
+        Some(commands) => error.removable_by(commands),
+        None => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_parts_keeps_the_commands_that_remove_them() {
+        let parts = [Part { kind: "topic", name: "shop".to_owned(), state: None }];
+        let kept = |error| with_parts(error, &parts).kept;
+        assert_eq!(kept(CliError::usage("w")), "these were created and remain: topic shop");
+        assert_eq!(
+            kept(CliError::usage("w").removable_by("delete".to_owned())),
+            "these were created and remain: topic shop; to remove them: delete"
+        );
+    }
 }
