@@ -11,6 +11,7 @@ from pathlib import Path
 
 from testing.lint.house import comments
 from testing.lint.house import folders
+from testing.lint.house import message_searches
 from testing.lint.house.rust_source import functions
 from testing.support.paths import REPOSITORY
 
@@ -139,6 +140,7 @@ def findings():
     yield from names(sources)
     yield from folders.findings(sources)
     yield from comments.findings(sources)
+    yield from message_searches.findings(sources, message_searches.listed())
     yield from measure("files", {p: len(t.splitlines()) for p, t in sources.items()}, MEDIAN_FILE, LONGEST_FILE)
     found = {f"{p}:{f.first} {f.name}": f.lines for p, t in sources.items() for f in functions(t)}
     yield from measure("functions", found, MEDIAN_FUNCTION, LONGEST_FUNCTION)
