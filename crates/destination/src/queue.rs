@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use crate::Entry;
-use crate::policy::{BATCH_BYTES, MIN_RECORD_BYTES};
+use crate::policy::{BATCH_BYTES, CommitPolicy, MIN_RECORD_BYTES};
 
 /// The maximum time that the task waits for room, so that the worker keeps polling its group.
 const PUT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,14 +26,20 @@ pub(crate) struct Queue<T> {
     sender: mpsc::UnboundedSender<Message<T>>,
     /// The free space, with one permit per byte.
     room: Arc<Semaphore>,
+    /// The least space that a message takes.
+    min_message_bytes: usize,
     /// The number of messages so far.
     pub(crate) sent: u64,
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn new() -> (Self, Messages<T>) {
+    pub(crate) fn new(policy: CommitPolicy) -> (Self, Messages<T>) {
+        // A writer that commits by the interval does not merge messages, so a long queue would only
+        // delay the commit that a stopping task asks for.
+        let min_message_bytes = if policy.holds_locks() { 0 } else { BATCH_BYTES / 4 };
         let (sender, messages) = mpsc::unbounded_channel();
-        (Self { sender, room: Arc::new(Semaphore::new(BATCH_BYTES)), sent: 0 }, messages)
+        let room = Arc::new(Semaphore::new(BATCH_BYTES));
+        (Self { sender, room, min_message_bytes, sent: 0 }, messages)
     }
 
     /// Reserves space for the first few records, and returns their number. Returns `None` if the
@@ -47,7 +53,8 @@ impl<T> Queue<T> {
             count += 1;
             bytes += record.original.value.as_deref().map_or(0, <[u8]>::len).max(MIN_RECORD_BYTES);
         }
-        let room = Arc::clone(&self.room).acquire_many_owned(bytes.min(BATCH_BYTES) as u32);
+        let bytes = bytes.clamp(self.min_message_bytes, BATCH_BYTES);
+        let room = Arc::clone(&self.room).acquire_many_owned(bytes as u32);
         Some((count, timeout(PUT_TIMEOUT, room).await.ok()?.ok()?))
     }
 
@@ -62,5 +69,23 @@ impl<T> Queue<T> {
         self.sent += 1;
         // A writer that has ended has reported its failure.
         let _ = self.sender.send(message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_writer_that_merges_messages_has_a_long_queue() {
+        let interval = CommitPolicy::Interval(Duration::from_secs(1));
+        for (policy, expected) in [(interval, 4), (CommitPolicy::EachBatch { records: 100 }, 9)] {
+            let (queue, _messages) = Queue::<()>::new(policy);
+            let mut reserved = Vec::new();
+            for _ in 0..9 {
+                reserved.extend(queue.reserve(&[]).await);
+            }
+            assert_eq!(reserved.len(), expected);
+        }
     }
 }

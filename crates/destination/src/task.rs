@@ -114,7 +114,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let policy = self.store.policy();
         let sequencer = Sequencer::new(&checkpoints, policy, S::ERRORS);
         let round = Round::new(checkpoints, policy, context, reporter.clone());
-        let (queue, messages) = Queue::new();
+        let (queue, messages) = Queue::new(policy);
         let writer =
             tokio::spawn(Writer::new(destination, policy, round, reporter, messages).run());
         self.run = Some(Run { sequencer, queue, writer, progress, has_backlog: false, end_offset });
