@@ -294,7 +294,10 @@ impl Pipeline<'_> {
     /// Replaces the general remedy for a folder that is not allowed, and for missing keys.
     fn with_target_remedy(&self, error: CliError) -> CliError {
         // The server also rejects a path that cannot be a folder, and allowing it would not help.
-        match self.target.url.folders.first().filter(|folder| folder.join(".").try_exists().is_ok()) {
+        let may_be_folder = |path: &std::path::Path| {
+            !path.ancestors().any(|ancestor| ancestor.metadata().is_ok_and(|it| !it.is_dir()))
+        };
+        match self.target.url.folders.first().filter(|folder| may_be_folder(folder)) {
             Some(folder) if error.is_about(WAREHOUSE) => error.remedy(format!(
                 "create the folder, and add it to {ALLOWED_PATHS} or start the server with --allow-path {}; then {RETRY}",
                 shell_word(&folder.to_string_lossy())
