@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_broker::{
-    Broker, BrokerConfig, BrokerError, Coordinator, CoordinatorConfig, GroupSettings,
-};
+use highwater_broker::{Broker, BrokerConfig, BrokerError, Coordinator, CoordinatorConfig};
 use highwater_log::{Log, LogConfig, Partition, TopicConfig};
 use highwater_test_broker::{BrokerSettings, TestBroker};
 use tempfile::TempDir;
@@ -27,11 +25,6 @@ impl Server {
         let mut config = BrokerConfig::local();
         change(&mut config);
         Self::start_in(tempfile::tempdir().unwrap(), config.into()).await
-    }
-
-    /// Starts a test broker with the given group coordinator settings.
-    pub(crate) async fn with_groups(groups: GroupSettings) -> Self {
-        Self::with_coordinators(CoordinatorConfig { groups, ..CoordinatorConfig::default() }).await
     }
 
     /// Starts with the given coordinator settings.

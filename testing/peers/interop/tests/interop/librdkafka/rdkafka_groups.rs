@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use highwater_broker::{BrokerConfig, GroupSettings};
+use highwater_broker::{BrokerConfig, CoordinatorConfig, GroupSettings};
 use highwater_test_broker::BrokerSettings;
 use highwater_testkit::Deadline;
 use rdkafka::client::ClientContext;
@@ -132,7 +132,8 @@ fn until(what: &str, readers: &mut [&mut Reader], holds: impl Fn(&[&mut Reader])
 
 async fn server() -> Server {
     let settings = GroupSettings { min_session_timeout_ms: 500, ..GroupSettings::default() };
-    let server = Server::with_groups(settings).await;
+    let coordinator = CoordinatorConfig { groups: settings, ..CoordinatorConfig::default() };
+    let server = Server::with_coordinators(coordinator).await;
     server.topic_with("t", PARTITIONS, &[]);
     server
 }
