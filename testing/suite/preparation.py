@@ -19,7 +19,8 @@ SYSTEM_PROGRAMS = ("chromium", "java", "javac", "micromamba", "mvn", "node", "np
 
 def install(parts: Sequence[Part]) -> None:
     """Installs the system packages of the parts' tiers."""
-    for arguments in sorted({PACKAGES[part.tier] for part in parts if not part.needs_no_server}):
+    tiers = {part.tier for part in parts if part.tier is Tier.LINT or not (part.needs_no_server or part.static)}
+    for arguments in sorted({PACKAGES[tier] for tier in tiers}):
         subprocess.run([TESTING / "support/install.sh", *arguments.split()], check=True)
     if any(part.is_named("cargo/postgres") and part.tier >= Tier.SYSTEM for part in parts):
         # If this fails, the tests that need PostgreSQL 18 report that they were skipped.

@@ -24,9 +24,16 @@ PROGRESS = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "test-ful
 
 def select(command: str, names: Sequence[str], test: str) -> list[Part]:
     """Returns the parts to run, in the order in which they start."""
+    crate = os.environ.get("P", "").strip()
+    if crate and command != "check":
+        raise ValueError(f"P works only with make check; run `make check P={crate}` or `make test PARTS=cargo/{crate}`")
+    if names and command == "check":
+        raise ValueError("PARTS does not work with make check; use make test")
+    if test and command == "lint":
+        raise ValueError("T does not work with make lint; use PARTS")
     available = python.parts(test) + parts.TOOLS + rust.parts(test)
     if command == "check":
-        selected = selection.of_crate(available, os.environ.get("P", "").strip())
+        selected = selection.of_crate(available, crate)
     elif test:
         selected = selection.of_text(available, names, BY_WORD[command])
     elif names:
@@ -65,7 +72,7 @@ def main(command: str) -> int:
     if command not in ("check", *BY_WORD):
         raise ValueError(f"the argument must be one of check, {', '.join(BY_WORD)}")
     started, is_full = time.monotonic(), command == Tier.FULL.word
-    names = [name.strip() for name in os.environ.get("PARTS", "").split(",") if name.strip()]
+    names = [name.strip().rstrip("/") for name in os.environ.get("PARTS", "").split(",") if name.strip()]
     progress, revision = start_or_resume(is_full), current_revision()
     jobs = number("JOBS", len(os.sched_getaffinity(0)) + 2)
     os.environ.update(HW_SEED=progress.seed, SEED=progress.seed, HW_SCALE=progress.scale)
@@ -76,6 +83,8 @@ def main(command: str) -> int:
     earlier = [part.name for part in selected if part.name in progress.parts and not test]
     results = [progress.result_of(name) for name in earlier]
     remaining = [part for part in selected if part.name not in earlier]
+    if os.environ.get("HIGHWATER_BUILT") and (not names or any(part.target for part in selected)):
+        raise ValueError("HIGHWATER_BUILT works only with PARTS that names Python tests; unset it to test this code")
     preparation.install(remaining)
     preparation.build(remaining, is_whole_tier=not (names or test))
     print(f"Built in {time.monotonic() - started:.0f} s.", flush=True)
@@ -91,20 +100,24 @@ def main(command: str) -> int:
         results += run_parts(remaining, int(jobs), record)
 
     if all(result.is_empty for result in results):
-        raise ValueError(f"no selected test has {test!r} in its name" if test else "the selection has no tests")
+        hint = "; make test-full also searches its own tier" if selected and not is_full else ""
+        raise ValueError(f"no selected test has {test!r} in its name{hint}" if test else "the selection has no tests")
     minutes = (time.monotonic() - started) / 60
     print(f"\nHW_SEED={progress.seed} HW_SCALE={progress.scale}: {minutes:.1f} minutes in all.")
     for other, count in Counter(progress.parts[name].revision for name in earlier).items():
         print(f"The totals include {count} parts that passed before this run was resumed, on {other}.")
     print(summary(results))
-    return 1 if any(result.failed for result in results) else 0
+    # A run that skipped every test has shown nothing.
+    return int(any(result.failed for result in results) or not any(result.passed for result in results))
 
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         sys.exit(main(" ".join(sys.argv[1:]) or Tier.TEST.word))
-    except (ValueError, subprocess.CalledProcessError) as error:
+    except subprocess.CalledProcessError as error:
+        sys.exit(f"error: {Path(error.cmd[0]).name} failed with exit code {error.returncode}")
+    except ValueError as error:
         sys.exit(f"error: {error}")
     except KeyboardInterrupt:
         sys.exit(130)

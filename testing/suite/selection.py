@@ -1,6 +1,7 @@
 """Decides which parts a command runs, before anything is built."""
 
 from collections.abc import Sequence
+from difflib import get_close_matches
 
 from testing.suite.runner import Part
 from testing.suite.tiers import Tier
@@ -15,7 +16,8 @@ def named(available: Sequence[Part], name: str) -> list[Part]:
     """Returns the part with this name, and those below it."""
     if found := [part for part in available if part.is_named(name)]:
         return found
-    raise ValueError(f"there is no part {name}; choose from {', '.join(sorted(part.name for part in available))}")
+    known = sorted(part.name for part in available)
+    raise ValueError(f"there is no part {name}; choose from {', '.join(get_close_matches(name, known, 5) or known)}")
 
 
 def of_names(available: Sequence[Part], names: Sequence[str], tier: Tier) -> list[Part]:
@@ -29,15 +31,14 @@ def of_names(available: Sequence[Part], names: Sequence[str], tier: Tier) -> lis
 
 
 def of_text(available: Sequence[Part], names: Sequence[str], tier: Tier) -> list[Part]:
-    """Returns the parts that may have a test with the text of T in its name, whatever their tier is."""
+    """Returns the parts that may have a test with the text of T in its name."""
     within = {part.name for name in names for part in named(available, name)}
-    return [
-        part
-        for part in available
-        if part.may_match and (not names or part.name in within)
-        # Further server releases are tried only on request.
-        if not part.repeat or tier is Tier.FULL or part.name in names
-    ]
+    found = [part for part in available if part.may_match and (not names or part.name in within)]
+    if tier is Tier.FULL:
+        return found
+    # A short word must not start further server releases, mutation tests or floods.
+    found = [part for part in found if not part.repeat or part.name in names]
+    return [part for part in found if part.tier is not Tier.FULL or part.name in names] or found
 
 
 def of_crate(available: Sequence[Part], crate: str) -> list[Part]:

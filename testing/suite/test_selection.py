@@ -38,8 +38,9 @@ class Choices(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "there is no part y"):
             selection.of_names(PARTS, ["x", "y"], Tier.TEST)
 
-    def test_a_text_selects_every_tier_but_no_repeats(self):
-        self.assertEqual(names(selection.of_text(PARTS, ["x", "xy"], Tier.TEST)), ["x", "x/browser", "x/slow"])
+    def test_a_text_selects_the_full_tier_only_if_no_other_has_it(self):
+        self.assertEqual(names(selection.of_text(PARTS, ["x", "xy"], Tier.TEST)), ["x", "x/browser"])
+        self.assertEqual(names(selection.of_text(PARTS[2:4], [], Tier.TEST)), ["x/slow"])
         self.assertEqual(names(selection.of_text(PARTS, ["x/again"], Tier.TEST)), ["x/again"])
         self.assertIn("x/again", names(selection.of_text(PARTS, [], Tier.FULL)))
 
@@ -75,6 +76,11 @@ class Repository(unittest.TestCase):
         self.assertEqual(self.built(text="every_run_draws_the_same"), {"testkit lib"})
         self.assertEqual(self.built(text="trail_survives_kills"), {"highwater"})
         self.assertEqual(self.built(text="no_such_name_anywhere"), set())
+
+    def test_a_variable_of_another_command_is_rejected(self):
+        for arguments in ({"crate": "cdc"}, {"command": "check", "parts": ["x"]}, {"command": "lint", "text": "x"}):
+            with self.assertRaisesRegex(ValueError, "works? .*with make"):
+                self.built(**arguments)
 
     def test_a_part_builds_its_own_program(self):
         self.assertEqual(self.built(parts=["cargo/log/model"]), {"log test"})

@@ -93,8 +93,17 @@ class Resuming(unittest.TestCase):
         self.ran.clear()
         environment = {"PATH": os.environ["PATH"], "JOBS": "1", **variables}
         with mock.patch.dict(os.environ, environment, clear=True), contextlib.redirect_stdout(io.StringIO()) as out:
-            run.main("full")
+            self.exit_code = run.main("full")
         return out.getvalue().splitlines()[-1]
+
+    def test_a_run_that_skips_everything_fails(self):
+        run.parts.TOOLS.append(Part("d", lambda result: result.skip("all tests", "no server")))
+        self.assertEqual((self.full(PARTS="d"), self.exit_code), ("0 passed, 0 failed, 1 skipped", 1))
+        self.assertEqual((self.full(PARTS="a,d"), self.exit_code), ("1 passed, 0 failed, 1 skipped", 0))
+
+    def test_a_whole_tier_does_not_test_other_programs(self):
+        with self.assertRaisesRegex(ValueError, "unset it"):
+            self.full(HIGHWATER_BUILT="old")
 
     def test_only_unfinished_parts_run_again_with_the_same_seed(self):
         self.assertEqual(self.full(), "2 passed, 1 failed, 0 skipped")

@@ -41,6 +41,7 @@ have_python || missing+=(python3)
 if ! is_for rust lint; then
     want kcat kcat
     want curl curl
+    want pgrep procps
 fi
 if is_for test lint; then
     # librdkafka, which the broker is tried with, is built from source; its configure script asks for these.
