@@ -54,4 +54,4 @@ class MessageSearches(unittest.TestCase):
     def test_the_list_of_searches_in_own_messages_does_not_grow(self):
         groups = tomllib.loads(LIST.read_text())
         own = [group for name, group in groups.items() if name not in ("released", "foreign")]
-        self.assertLessEqual(sum(sum(group.values()) for group in own), 62)
+        self.assertLessEqual(sum(sum(group.values()) for group in own), 51)
