@@ -1,7 +1,7 @@
 """`make bench-log`: the embedded log beside Apache Kafka, in the same run.
 
 Records of 100 B and 1 KB are written and read over 1 and 64 partitions with acks=all, by librdkafka
-(testing/peers/interop/examples/load.rs) and by Kafka's own load tools, to three places in turn: Highwater with
+(testing/benchmarks/kafka-load) and by Kafka's own load tools, to three places in turn: Highwater with
 `highwater.flush=os` (Kafka's own policy), Highwater with `highwater.flush=durable` (the default), and
 Apache Kafka. Then latency, the greatest timestamp of a short and a long partition, memory, the time of a
 clean start and of a recovery.
@@ -86,10 +86,10 @@ class Bench:
     @staticmethod
     def build_load():
         """The load of librdkafka."""
-        command = ["cargo", "build", "--release", "--locked", "-p", "highwater-interop", "--example", "load"]
+        command = ["cargo", "build", "--release", "--locked", "-p", "highwater-kafka-load"]
         subprocess.run(command, cwd=REPOSITORY, check=True)
         folder = os.environ.get("CARGO_TARGET_DIR") or os.path.join(REPOSITORY, "target")
-        return os.path.join(folder, "release", "examples", "load")
+        return os.path.join(folder, "release", "load")
 
     def run(self):
         """Everything; returns the exit code."""

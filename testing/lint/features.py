@@ -10,7 +10,7 @@ from testing.support.paths import REPOSITORY
 
 # They take minutes to compile, so plain `cargo test` and `make test` must not need them.
 SLOW = {"kafka-protocol", "libsqlite3-sys", "rdkafka-sys"}
-OPTIONAL_MEMBERS = {"highwater-bench-tools", "highwater-client", "highwater-interop"}
+OPTIONAL_MEMBERS = {"highwater-bench-tools", "highwater-client", "highwater-interop", "highwater-kafka-load"}
 
 
 def compiled(*selection: str) -> set[str]:
