@@ -158,6 +158,9 @@ def impl_facts(printer: Printer, impl: Item) -> Facts:
     it = impl.content
     if it["is_negative"] or it["is_synthetic"] and it["trait"]["path"] not in AUTO_TRAITS:
         return
+    # `derive(Clone)` adds this unstable trait, which no program can name.
+    if it["trait"]["path"].endswith("TrivialClone"):
+        return
     owner = printer.type(it["for"])
     printer = replace(printer, bindings={"Self": owner})
     subject = f"{owner} (impl {printer.path(it['trait'])})"

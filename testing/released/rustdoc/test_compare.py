@@ -61,6 +61,10 @@ COMPATIBLE = {
     "new_default": ("pub trait T { fn f(&self); }", "pub trait T { fn f(&self) {} fn g(&self) {} }"),
     "spelling": ("pub fn f<T: Send>(a: &T) {}", "#[deprecated] pub const fn f<T>(b: &T) where T: Send {}"),
     "alias": ("pub fn f(_: Result<u8, i8>) {}", "pub type R<T, E = i8> = Result<T, E>; pub fn f(_: R<u8>) {}"),
+    "manual_clone": (
+        "#[derive(Clone, Copy)] pub struct S;",
+        "#[derive(Copy)] pub struct S; impl Clone for S { fn clone(&self) -> S { S } }",
+    ),
     "renamed": (STRUCT + USER, f"pub struct New {{ pub a: u8 }} pub type S = New; {USER}"),
     "moved": (STRUCT + METHOD + USER, f"pub use lower::Moved as S; {USER}"),
     "moved_module": (f"pub mod m {{ {STRUCT} }}", "pub use lower::whole as m;"),
