@@ -41,8 +41,12 @@ def words_in(text: str) -> set[str]:
 def words_of(root: Path) -> str:
     """Returns the words of a program's test names, separated by spaces."""
     own = sources(root)
-    used = [suite for suite in suites() if any(f"{macro}!" in text for macro in MACRO.findall(suite) for text in own)]
-    return " ".join({word for text in own + used for word in words_in(text)})
+    words = {word for text in own for word in words_in(text)}
+    for suite in suites():
+        for macro in MACRO.findall(suite):
+            for arguments in re.findall(rf"{macro}!([^;]*)", "".join(own)):
+                words |= words_in(suite) | set(re.findall(r"\w+", arguments))
+    return " ".join(words)
 
 
 def may_have(root: Path, text: str) -> bool:
