@@ -128,7 +128,7 @@ async fn large_transaction(worker: &mut Worker<'_, impl Subject>) {
 }
 
 async fn bad_record(worker: &mut Worker<'_, impl Subject>) {
-    let bad = json!({ "id": "1.5", "note": "bad" });
+    let bad = json!({ "id": "one", "note": "bad" });
     worker.trail.change("c", &Null, &row(1, "good"), Commit);
     worker.trail.change("c", &Null, &bad, Commit);
     worker.fails_with(ErrorKind::Data).await;
