@@ -3,7 +3,7 @@
 Additions are allowed. With --record, the reference pages under docs/ supply what the binary cannot list.
 """
 
-# suite: part=released/interfaces
+# suite: part=released/interfaces system
 
 import json
 import re

@@ -59,7 +59,7 @@ class Bench:
         """Runs a test; (exit code, what it printed), None for the code after a time-out."""
         program, test = killer.split()
         environment = os.environ | self.environment | {"HW_MUTANT": mutant or "", "RUST_BACKTRACE": "0"}
-        command = [self.programs[program], "--exact", test]
+        command = [self.programs[program], "--include-ignored", "--exact", test]
         try:
             done = subprocess.run(
                 command, cwd=self.crate, env=environment, encoding="utf-8", errors="replace", timeout=PATIENCE,

@@ -33,14 +33,15 @@ TOOLS = [
 
 # The longest parts start first, so that no core is idle at the end.
 LONGEST = [
-    "cargo/oracle/replay",
+    "cargo/oracle/replay/ignored",
     "clippy",
     "console/build",
     "console/repair",
     "console",
-    "demo-apache",
-    "demo",
     "demo-oracle",
     "cargo/log/model",
     "cargo/postgres",
+    "cargo/servicenow",
+    "cargo/sqlserver",
+    "cargo/worker",
 ]

@@ -16,6 +16,7 @@ fn distinct(source: &Source) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: reads 100,000 rows"]
 async fn second_of_100_000_rows_arrives_once_despite_the_dedup_limit() {
     let (recorder, world) = (PrometheusBuilder::new().build_recorder(), World::new(1));
     let _recording = metrics::set_default_local_recorder(&recorder);
@@ -31,6 +32,7 @@ async fn second_of_100_000_rows_arrives_once_despite_the_dedup_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: reads 100,000 rows"]
 async fn a_second_of_100_000_rows_survives_faults_and_crashes_without_an_overlap() {
     let world = World::new(2);
     world.fill(100_000, 100_000, "open");

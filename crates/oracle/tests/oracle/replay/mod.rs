@@ -213,21 +213,25 @@ fn hold<S: Strategy<Value = Plan>>(cases: u32, plans: impl Fn() -> S + Sync) {
 }
 
 #[test]
+#[ignore = "slow: replays many histories"]
 fn restart_delivers_the_unacknowledged_changes() {
     hold(cases(), plan);
 }
 
 #[test]
+#[ignore = "slow: replays many histories"]
 fn snapshot_plus_stream_equals_the_tables() {
     hold(cases() / 5, joined);
 }
 
 #[test]
+#[ignore = "slow: replays many histories"]
 fn replay_and_snapshot_properties_hold_through_the_driver() {
     hold(cases() / 20, || wire::wired(prop_oneof![2 => plan(), 1 => joined()], 1));
 }
 
 #[test]
+#[ignore = "slow: replays many histories"]
 fn parallel_snapshot_plus_stream_equals_the_tables() {
     // One runner, and too few histories for the statistics that `hold` requires.
     let trial = Trial { cases: cases() / 10, ..Trial::default() };

@@ -121,6 +121,7 @@ fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
 /// In `make test`, each response is tested with one kind of fault. Runs with more cases test each
 /// response with every kind.
 #[test]
+#[ignore = "slow: replays a history for each response"]
 fn fault_at_any_response_loses_nothing() {
     let whole = Run::of(&short(Profile::V19, Vec::new()));
     let answers = whole.served.unwrap().double.messages() - IDLE_ANSWERS;
