@@ -4,6 +4,8 @@ import os
 import shutil
 
 CHROMIUM = shutil.which("chromium")
+# The full browser starts processes for its own interface with each window, also when it is headless.
+HEADLESS_SHELL = shutil.which("chromium-headless-shell")
 # Names that end in .test stand for other sites. No other name resolves.
 FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",

@@ -145,6 +145,8 @@ fi
 # The browser tests are left out without Chromium. Ubuntu has it only as a snap.
 if [ "${1:-}" = test ] && ! have chromium && ! grep -qs '^ID=ubuntu' /etc/os-release && may_install; then
     install_packages chromium || echo "Chromium could not be installed, so the browser tests will be left out." >&2
+    # It takes less CPU time than the full browser, which the tests use without it.
+    install_packages chromium-headless-shell || true
 fi
 
 if ! have_rust; then

@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from testing.support.chromium import CHROMIUM, FLAGS
+from testing.support.chromium import CHROMIUM, FLAGS, HEADLESS_SHELL
 from testing.support.packages import node_modules, python_with
 
 # The stream page's Python sample needs websockets.
@@ -38,7 +38,7 @@ def launched() -> Iterator[Any]:
     from playwright.sync_api import sync_playwright
 
     # FLAGS decides about the sandbox, which Playwright would otherwise turn off.
-    options = {"executable_path": CHROMIUM, "args": FLAGS, "chromium_sandbox": True}
+    options = {"executable_path": HEADLESS_SHELL or CHROMIUM, "args": FLAGS, "chromium_sandbox": True}
     with sync_playwright() as playwright, playwright.chromium.launch(**options) as chromium:
         yield chromium
 
