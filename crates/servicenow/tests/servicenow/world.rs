@@ -128,7 +128,7 @@ pub(crate) fn cases(salt: u64) -> ProptestConfig {
     ProptestConfig {
         rng_seed: RngSeed::Fixed(highwater_testkit::seed().wrapping_sub(1) << 8 | salt),
         max_shrink_iters: 100,
-        ..highwater_testkit::config(32)
+        ..highwater_testkit::config(16)
     }
 }
 

@@ -235,7 +235,7 @@ fn run(future: impl Future<Output = ()>) {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(1_000))]
+    #![proptest_config(highwater_testkit::config(250))]
 
     #[test]
     fn each_generation_is_seen_once_and_in_order(

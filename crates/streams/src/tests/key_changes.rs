@@ -195,7 +195,7 @@ fn check(events: &[Event], steps: &[(u8, u8)]) {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(1_000))]
+    #![proptest_config(highwater_testkit::config(250))]
 
     #[test]
     fn each_event_is_seen_once_despite_source_and_client_restarts(

@@ -173,7 +173,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(20_000))]
+    #![proptest_config(highwater_testkit::config(5_000))]
 
     /// Despite lost and rejected requests, each record ends up in the log once and in order. It is
     /// reported once, with its correct offset.

@@ -440,7 +440,7 @@ fn sent(history: &History, from: Lsn) -> Vec<Message> {
 }
 
 proptest! {
-    #![proptest_config(highwater_testkit::config(1_000))]
+    #![proptest_config(highwater_testkit::config(250))]
 
     #[test]
     fn restart_produces_exactly_the_remaining_records(

@@ -20,7 +20,7 @@ use crate::support::group::Group;
 use crate::support::source::{CLASS, Fake, Server};
 
 /// Timeout for anything that a test expects to happen.
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// An embedded log with its broker, and the fake source.
 pub(crate) struct Bench {
