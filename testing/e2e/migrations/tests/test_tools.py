@@ -58,6 +58,9 @@ def writing(source):
     def write():
         while not stop.wait(0.05):
             tables = compare.read_columns(source.engine, default_schema(source), session.query)
+            # MariaDB's catalog can show no key while the key's column is renamed.
+            if any(not tables[name].key for name in WRITTEN if name in tables):
+                continue
             statements = [sql for name in WRITTEN if name in tables for sql in writes(name, tables[name])]
             rounds.append(sum(map(session.accepts, statements)) == len(statements) > 0)
 
