@@ -124,7 +124,7 @@ fn changes_in_a_pass() -> u32 {
         bench.log.run_compaction(NOW);
         !bench.fs.is_stopped()
     };
-    (0..1_000).find(is_enough).expect("the pass ends")
+    (0..1_000).find(is_enough).unwrap()
 }
 
 /// Crashes a compaction pass at each file system change in turn, and checks the recovered log.
