@@ -14,7 +14,7 @@
 # suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full
 # suite: part=demo-sqlserver-exactly-once only=.SqlServer.test_exactly_once full
 # suite: part=replicate/postgres only=.Replicate.test_passes
-# suite: part=replicate/to-mysql only=.Replicate.test_to_mysql
+# suite: part=replicate/to-mysql only=.Replicate.test_to_mysql full
 # suite: part=replicate/to-8.4 only=.Replicate.test_to_mysql mysql=8.4 full repeat
 # suite: part=replicate/from-mysql only=.Replicate.test_from_mysql full
 # suite: part=replicate/from-8.4 only=.Replicate.test_from_mysql mysql=8.4 full repeat

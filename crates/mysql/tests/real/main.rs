@@ -3,8 +3,8 @@
 // suite: server
 // suite: part=8.0.33 mysql=8.0.33 skip=mariadb_only:: repeat full
 // suite: part=8.4 mysql=8.4 only=mysql_only::,gtid_mode:: system
-// suite: part=8.4/values mysql=8.4 only=values::,convergence::,conformance:: repeat system
-// suite: part=8.4/rest mysql=8.4 skip=mariadb_only::,mysql_only::,gtid_mode::,values::,convergence::,conformance:: repeat full
+// suite: part=8.4/values mysql=8.4 only=values::,convergence:: repeat system
+// suite: part=8.4/rest mysql=8.4 skip=mariadb_only::,mysql_only::,gtid_mode::,values::,convergence:: repeat full
 // suite: part=9.6 mysql=9.6 skip=mariadb_only:: repeat full
 
 #![allow(
