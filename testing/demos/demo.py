@@ -35,7 +35,7 @@ from testing.support.waiting import wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NAME = "shop"
-CUSTOMERS, ORDERS, LINES_EACH = 2000, 6000, 40
+CUSTOMERS, ORDERS, LINES_EACH = 2000, 6000, 20
 BIG_TABLE = "order_lines"
 RATE = 220
 LEAST_TRANSACTIONS = 5000
