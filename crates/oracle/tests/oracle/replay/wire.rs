@@ -118,7 +118,7 @@ fn short(profile: Profile, faults: Vec<(u64, Fault)>) -> Plan {
 
 /// Injects a fault at each server response in turn, and checks that no change is lost.
 ///
-/// In `make test`, each response is tested with one kind of fault. Runs with more cases test each
+/// By default, each response is tested with one kind of fault. Runs with more cases test each
 /// response with every kind.
 #[test]
 #[ignore = "slow: replays a history for each response"]
