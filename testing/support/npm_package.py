@@ -1,6 +1,7 @@
 """Builds the TypeScript client outside the source tree, and installs it as an application would."""
 
 import hashlib
+import os
 import shutil
 from collections.abc import Iterable
 from functools import cache
@@ -33,6 +34,11 @@ def tools() -> Path:
     return Path(prepared(f"typescript-tools-{digest(manifests)}", make), "node_modules").resolve()
 
 
+def link(path: Path, destination: Path) -> None:
+    """Creates a relative link, which stays valid when the target folder is moved or restored from a cache."""
+    path.symlink_to(os.path.relpath(destination, path.parent.resolve()))
+
+
 @cache
 def application() -> Path:
     """Lints, compiles and packs the client. Returns a folder with the installed package and the compiled examples."""
@@ -40,7 +46,7 @@ def application() -> Path:
     def make(folder: str) -> None:
         package, installed = Path(folder, "package"), Path(folder, "application")
         shutil.copytree(SOURCE, package, ignore=IGNORED)
-        (package / "node_modules").symlink_to(tools())
+        link(package / "node_modules", tools())
         run("npm", "run", "lint", cwd=package)
         run("npm", "pack", cwd=package)
         run("npm", "run", "build:examples", cwd=package)
@@ -48,7 +54,7 @@ def application() -> Path:
         (installed / "package.json").write_text('{"type": "module"}')
         run("npm", "install", *QUIET, *map(str, package.glob("*.tgz")), cwd=installed)
         # The examples use node-postgres, which the package does not depend on.
-        (installed / "node_modules" / "pg").symlink_to(tools() / "pg")
+        link(installed / "node_modules" / "pg", tools() / "pg")
 
     files = [*SOURCE.glob("*.json"), *(file for it in ("src", "examples", "test") for file in (SOURCE / it).rglob("*"))]
     return Path(prepared(f"typescript-{digest([*files, Path(__file__)])}", make), "application").resolve()
