@@ -53,6 +53,7 @@ pub use authz::operation::Operation;
 pub use authz::principal::Principal;
 pub use authz::resource::{Kind, Resource, is_internal};
 pub use authz::role::Role;
+pub use authz::sight::{sees_all_parts, sees_row_data, sees_whole_pipelines};
 pub use error::AccessError;
 pub use login::{Login, Step};
 pub use session::Session;

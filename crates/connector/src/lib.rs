@@ -108,7 +108,7 @@ pub use table::{
 };
 pub use tail::{TAIL_HEADER, Tail, TailEntry};
 pub use translation::{PropertyOutcome, Translated, Translation};
-pub use url::{UrlForm, UrlSettings, name_pattern, wildcard_pattern};
+pub use url::{FindingCause, SourceKind, UrlForm, UrlSettings, name_pattern, wildcard_pattern};
 
 // Former names.
 #[doc(hidden)]

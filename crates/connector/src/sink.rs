@@ -185,6 +185,12 @@ pub trait SinkConnector: Send + Sync {
         false
     }
 
+    /// Returns true if starting a task writes nothing to the target. The worker then starts one to
+    /// check an edited configuration.
+    fn starts_read_only(&self) -> bool {
+        false
+    }
+
     /// Lets the sink check an operator's change to the offsets of a stopped connector, before the
     /// worker applies it. An offset of `None` resets its partition.
     ///

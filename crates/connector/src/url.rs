@@ -73,6 +73,55 @@ pub trait UrlForm: Send + Sync {
     fn needs_release(&self) -> bool {
         false
     }
+
+    /// Returns the facts that pipelines need about the source. The default assumes nothing.
+    fn kind(&self) -> &dyn SourceKind {
+        &UnknownSource
+    }
+}
+
+/// A cause of a finding to which a pipeline reacts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FindingCause {
+    /// The database rejected the credentials.
+    LoginRefused,
+    /// A requested table cannot be captured.
+    TableUnusable,
+    /// The database keeps a position for a connector of this name, which the server does not know.
+    /// The text tells the user of `highwater capture` how to continue.
+    ForeignPosition(&'static str),
+}
+
+/// The facts that pipelines need about one kind of source.
+pub trait SourceKind {
+    /// Returns the product's name, for messages.
+    fn product(&self) -> &'static str;
+
+    /// Returns true if the crate `highwater-database` can connect to the source's URLs. Only then
+    /// can its tables be listed, verified and cut over.
+    fn is_queryable(&self) -> bool {
+        false
+    }
+
+    /// Returns the place where a user finds the names of columns, if the checks before the start
+    /// cannot report an excluded column that does not exist.
+    fn unconfirmed_columns(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Classifies the error code of a finding.
+    fn cause_of(&self, _code: &str) -> Option<FindingCause> {
+        None
+    }
+}
+
+struct UnknownSource;
+
+impl SourceKind for UnknownSource {
+    fn product(&self) -> &'static str {
+        "this source"
+    }
 }
 
 /// Returns the regular expression that matches only this name.

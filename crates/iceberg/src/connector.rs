@@ -99,6 +99,10 @@ impl SinkConnector for IcebergSink {
         move_offset(self.settings(config)?, wanted.clone()).await
     }
 
+    fn starts_read_only(&self) -> bool {
+        true
+    }
+
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
         Ok(Box::new(ApplyTask::new(IcebergStore::new(self.settings(config)?))))
     }

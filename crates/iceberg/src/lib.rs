@@ -10,7 +10,7 @@
 //! - `maintenance`: the choice of files to compact, and of snapshots and files to remove.
 //! - `format`: table metadata and manifests.
 //! - `catalog`, `storage`: folders, S3 and REST catalogs.
-//! - `inspect`: read-only access for the command line.
+//! - `inspect`, `kind`: read-only access, and the tables as `highwater replicate` and `verify` see them.
 //!
 //! The sink writes only where the server's operator allows:
 //!
@@ -32,6 +32,7 @@ mod error;
 mod format;
 mod index;
 mod inspect;
+mod kind;
 mod maintenance;
 mod settings;
 mod sink;
@@ -43,3 +44,4 @@ pub use connector::IcebergSink;
 #[cfg(any(test, feature = "fuzz"))]
 pub use format::fuzz;
 pub use inspect::{CommittedState, InspectedColumn, InspectedTable, Inspector};
+pub use kind::IcebergKind;

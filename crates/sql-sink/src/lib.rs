@@ -14,6 +14,7 @@
 //! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
 //! - `schema`: copies types, indexes and constraints from the source's catalog, and follows them.
 //! - `write`: the destination under `highwater_destination`'s task, which runs the transactions.
+//! - `kind`: a target database as `highwater replicate`, `verify` and `cutover` see it.
 //!
 //! ```
 //! use highwater_connector::SinkConnector as _;
@@ -29,6 +30,7 @@ mod connector;
 mod error;
 mod evolve;
 mod keys;
+mod kind;
 mod record;
 pub mod schema;
 mod settings;
@@ -39,3 +41,4 @@ mod write;
 
 pub use connector::SqlSinkConnector;
 pub use error::code;
+pub use kind::SqlKind;

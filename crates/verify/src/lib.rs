@@ -23,7 +23,7 @@
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
 //! `objects` compares what the rows do not show, such as indexes and sequences. `conversion` applies
 //! a sink's conversion rules to the source's values. `streamed_target` is a target without SQL, such as
-//! Iceberg tables, whose rows are all read and hashed here.
+//! tables in files, whose rows are all read and hashed here.
 
 mod catalog;
 mod column;

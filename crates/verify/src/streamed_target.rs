@@ -8,7 +8,7 @@ use crate::form::{Form, digest};
 use crate::pair::{Key, LABEL_CHARACTERS, LABEL_COLUMNS, Pair};
 use crate::{Engine, Error, TableName};
 
-/// A target whose tables can only be read whole, such as Iceberg tables.
+/// A target whose tables can only be read whole, such as files.
 pub trait StreamedTarget {
     /// Returns the name of the copy of a source table.
     fn name_of(&self, source: &TableName) -> TableName;

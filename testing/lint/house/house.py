@@ -37,14 +37,17 @@ MAY_USE = {
     "broker": {"access", "coordinator", "log", "net", "protocol"},
     "worker": {"access", "cdc", "connector", "data", "kafka", "net", "transforms"},
     "streams": {"access", "cdc", "connector", "kafka", "net"},
-    "console": {"access", "connector", "kafka"},
+    "control": {"cdc", "connector", "database", "kafka", "verify"},
+    "pipeline": {"cdc", "connector", "control", "database", "http-sink", "verify"},
+    "reports": {"access", "broker", "cdc", "connector", "control", "kafka", "log", "streams", "worker"},
+    "console": {"access", "cdc", "connector", "control", "pipeline", "worker"},
     "file": {"connector"},
     "oracle-driver": {"connector", "net", "oracle"},
     "database": {"connector", "net"},
     "destination": {"cdc", "connector"},
-    "sql-sink": {"cdc", "connector", "data", "database", "destination"},
+    "sql-sink": {"cdc", "connector", "control", "data", "database", "destination", "verify"},
     "http-sink": {"cdc", "connector", "data", "net"},
-    "iceberg": {"cdc", "connector", "data", "destination", "net"},
+    "iceberg": {"cdc", "connector", "control", "data", "database", "destination", "net", "verify"},
     "verify": {"connector", "database"},
     **{system: {"cdc", "connector", "database", "net"} for system in SYSTEMS},
 }
@@ -52,6 +55,8 @@ TOP = "highwater"
 # What a crate's tests alone may use besides: the embedded log stands in for a cluster, and a test for one
 # that answers as it says; a simulated database stands in for Oracle, a simulated instance for ServiceNow.
 TESTS_MAY_USE = {"broker", "conformance", "log", "oracle-double", "oracle-driver", "oracle-sim", "protocol", "servicenow-sim", "test-broker", "testkit", "workspace-hack"}
+# The plans of sources are tested with the real syntaxes of their URLs.
+TESTS_MAY_ALSO_USE = {"pipeline": SYSTEMS}
 
 LONGEST_FILE = 900
 MEDIAN_FILE = 150
@@ -73,7 +78,7 @@ def graph(crates, top=TOP):
             continue
         for other in sorted(used - MAY_USE[name]):
             yield f"crate {name} uses {other}: only {sorted(MAY_USE[name])} are below it"
-        for other in sorted(used_by_tests - MAY_USE[name] - TESTS_MAY_USE):
+        for other in sorted(used_by_tests - MAY_USE[name] - TESTS_MAY_USE - TESTS_MAY_ALSO_USE.get(name, set())):
             yield f"the tests of crate {name} use {other}: they may use {sorted(TESTS_MAY_USE)} besides"
 
 

@@ -5,3 +5,4 @@ pub(super) mod operation;
 pub(super) mod principal;
 pub(super) mod resource;
 pub(super) mod role;
+pub(crate) mod sight;

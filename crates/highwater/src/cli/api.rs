@@ -3,10 +3,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use axum::body::Bytes;
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::operator::Operator;
+use highwater_control::server::{Server, refusal};
 use highwater_net::http::{Client, HttpError};
 use highwater_net::tls::ClientTls;
 use serde_json::Value;
@@ -15,11 +19,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::args::Cli;
-use super::routes::hosted::{self, Caller};
-use crate::error::{CliError, Exit};
+use super::terminal::Terminal;
 use crate::output;
-pub(crate) use crate::output::segment;
 use crate::security::origin_check;
+
+pub(crate) use crate::output::segment;
 
 /// Error code for a failure to connect to the server.
 pub(crate) const UNREACHABLE: &str = "UNREACHABLE";
@@ -66,22 +70,17 @@ pub(crate) struct Api {
     /// Whether the latest request timed out.
     is_silent: AtomicBool,
     probe_timeout: Duration,
-    /// Set inside the server, where requests go straight to the routes with this caller's session.
-    caller: Option<Caller>,
+    terminal: Terminal,
 }
 
 impl Api {
     /// Returns a client for the command line's `--url` and login.
-    pub(crate) fn of(cli: &Cli) -> Result<Self, CliError> {
+    pub(crate) fn of(cli: &Cli) -> Result<Self, CommandError> {
         Self::at(cli, &cli.url)
     }
 
-    /// Returns the client of the server at `url`, with the command line's login. Inside the server,
-    /// returns the client of that server.
-    pub(crate) fn at(cli: &Cli, url: &str) -> Result<Self, CliError> {
-        if let Some(caller) = hosted::caller() {
-            return Ok(Self::in_process(caller));
-        }
+    /// Returns the client of the server at `url`, with the command line's login.
+    pub(crate) fn at(cli: &Cli, url: &str) -> Result<Self, CommandError> {
         let (authorization, tls) = (cli.login.authorization()?, cli.login.tls()?);
         let (authority, secure) = parts(url)?;
         if authorization.is_some() && !secure && !origin_check::is_ours(host(&authority), &[]) {
@@ -90,7 +89,13 @@ impl Api {
         let url = url.trim_end_matches('/').to_owned();
         let headers = authorization.map(|it| (header::AUTHORIZATION, it)).into_iter().collect();
         let tls = secure.then_some(tls);
-        Ok(Self { headers, tls, is_used: AtomicBool::new(false), ..Self::new(url, authority) })
+        Ok(Self {
+            headers,
+            tls,
+            terminal: Terminal(cli.output),
+            is_used: AtomicBool::new(false),
+            ..Self::new(url, authority)
+        })
     }
 
     /// Returns a client without credentials or TLS, which does not wait for the server to start.
@@ -105,19 +110,13 @@ impl Api {
             has_changed: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
             probe_timeout: PROBE_TIMEOUT,
-            caller: None,
+            terminal: Terminal(output::Output::Text),
         }
-    }
-
-    /// Returns a client of this process's server, with the permissions of `caller`.
-    pub(super) fn in_process(caller: Caller) -> Self {
-        let url = caller.host.url.clone();
-        Self { caller: Some(caller), ..Self::new(url, Authority::from_static("localhost")) }
     }
 
     /// Returns a client for a third-party server, such as Kafka Connect. It uses only the
     /// credentials in `url`, never those of the command line.
-    pub(crate) fn foreign(url: &str) -> Result<Self, CliError> {
+    pub(crate) fn foreign(url: &str) -> Result<Self, CommandError> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         let (login, address) =
             rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
@@ -137,8 +136,8 @@ impl Api {
     /// is safe because a starting server does not act on requests.
     pub(crate) async fn once_started<T>(
         &self,
-        request: impl AsyncFn() -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
+        request: impl AsyncFn() -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
         let is_first = !self.is_used.swap(true, Ordering::Relaxed);
         let (began, mut progress) = (Instant::now(), output::Progress::new());
         loop {
@@ -162,7 +161,7 @@ impl Api {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<Value, CliError> {
+    ) -> Result<Value, CommandError> {
         self.once_started(async || self.send(method.clone(), path, body).await).await
     }
 
@@ -172,18 +171,17 @@ impl Api {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<Value, CliError> {
+    ) -> Result<Value, CommandError> {
         // The HTTP client would remove such a segment, and so address something else.
         if path.split(['/', '?']).any(|segment| matches!(segment, "." | "..")) {
-            return Err(CliError::usage("the names . and .. cannot be used in a URL"));
+            return Err(CommandError::usage("the names . and .. cannot be used in a URL"));
         }
         let is_change = !method.is_safe()
             && !path.contains("/config/validate")
             && !path.ends_with("/offsets/plan")
             && !path.ends_with("/barrier");
         let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
-        let base = if self.caller.is_some() { "" } else { &self.url };
-        let uri = format!("{base}{path}").parse();
+        let uri = format!("{}{path}", self.url).parse();
         *request.uri_mut() =
             uri.map_err(|_| self.unreachable(format!("{path} is not a valid path")))?;
         *request.method_mut() = method;
@@ -197,10 +195,7 @@ impl Api {
             response_timeout: RESPONSE_TIMEOUT,
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
-        let response = match &self.caller {
-            Some(caller) => caller.exchange(request).await?,
-            None => self.exchange(client, request, is_change).await?,
-        };
+        let response = self.exchange(client, request, is_change).await?;
         let (status, text) = (response.status(), String::from_utf8_lossy(response.body()));
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
         if status.is_success() {
@@ -227,7 +222,7 @@ impl Api {
         client: Client,
         request: Request<Bytes>,
         is_change: bool,
-    ) -> Result<Response<Bytes>, CliError> {
+    ) -> Result<Response<Bytes>, CommandError> {
         // A frozen server would make the change at some later time, when it continues.
         if is_change && self.is_silent.load(Ordering::Relaxed) {
             return Err(self.silent("an earlier request timed out").kept(self.unchanged()));
@@ -264,12 +259,12 @@ impl Api {
         }
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Value, CliError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, CommandError> {
         self.call(Method::GET, path, None).await
     }
 
     /// Opens a connection for a WebSocket.
-    pub(crate) async fn connect(&self) -> Result<Box<dyn Stream>, CliError> {
+    pub(crate) async fn connect(&self) -> Result<Box<dyn Stream>, CommandError> {
         let port = self.authority.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let connecting = async {
             let tcp = TcpStream::connect((host(&self.authority), port)).await;
@@ -283,7 +278,7 @@ impl Api {
         connected.unwrap_or_else(|_| Err(self.unanswered(HttpError::ConnectTimeout)))
     }
 
-    fn unanswered(&self, error: HttpError) -> CliError {
+    fn unanswered(&self, error: HttpError) -> CommandError {
         let cause = match error {
             HttpError::Connect(cause) => return self.unreachable(cause),
             HttpError::ConnectTimeout => {
@@ -308,9 +303,9 @@ impl Api {
         self.silent(&cause)
     }
 
-    fn silent(&self, cause: &str) -> CliError {
+    fn silent(&self, cause: &str) -> CommandError {
         let what = format!("connected to {}, but received no response: {cause}", self.url);
-        CliError::new(Exit::Unreachable, SERVER_SILENT, what).kept(UNKNOWN_OUTCOME).remedy(
+        CommandError::new(Exit::Unreachable, SERVER_SILENT, what).kept(UNKNOWN_OUTCOME).remedy(
             "check that --url is a Highwater server (https if it uses TLS), read the server's log, \
                  check the current state with a show or list command, then retry",
         )
@@ -335,30 +330,59 @@ impl Api {
         }
     }
 
-    fn unreachable(&self, cause: String) -> CliError {
+    fn unreachable(&self, cause: String) -> CommandError {
         let what = format!("cannot reach {} at {}: {cause}", self.noun, self.url);
-        CliError::new(Exit::Unreachable, UNREACHABLE, what).kept(self.unsent()).remedy(
+        CommandError::new(Exit::Unreachable, UNREACHABLE, what).kept(self.unsent()).remedy(
             "start a server with `highwater server`, or pass its address with --url; run highwater \
                  doctor to find the cause",
         )
     }
 
-    fn untrusted(&self, cause: String) -> CliError {
+    fn untrusted(&self, cause: String) -> CommandError {
         let what = format!("{} cannot be trusted: {cause}", self.url);
-        CliError::new(Exit::Unreachable, UNREACHABLE, what)
+        CommandError::new(Exit::Unreachable, UNREACHABLE, what)
             .kept(self.unsent())
             .remedy("pass the CA certificate that signed the server's certificate with --ca-file, and use a \
                  host name from the server's certificate in --url; use http if the server has no TLS")
     }
 }
 
+#[async_trait(?Send)]
+impl Server for Api {
+    fn url(&self) -> &str {
+        &self.url
+    }
+
+    fn operator(&self) -> &dyn Operator {
+        &self.terminal
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, CommandError> {
+        Self::send(self, method, path, body).await
+    }
+
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, CommandError> {
+        Self::call(self, method, path, body).await
+    }
+}
+
 /// Returns true if nothing listens at the server's address.
-pub(crate) fn is_refused(error: &CliError) -> bool {
+pub(crate) fn is_refused(error: &CommandError) -> bool {
     error.code == UNREACHABLE && error.what.contains("Connection refused")
 }
 
 /// Returns a server's host and port, and whether it uses TLS.
-fn parts(url: &str) -> Result<(Authority, bool), CliError> {
+fn parts(url: &str) -> Result<(Authority, bool), CommandError> {
     // A login in the URL would be visible to every user of the machine.
     if let Ok(uri) = url.parse::<Uri>()
         && uri.query().is_none()
@@ -369,7 +393,7 @@ fn parts(url: &str) -> Result<(Authority, bool), CliError> {
     }
     // Do not echo a URL that may contain a password.
     let shown = if url.contains('@') { "value" } else { url };
-    let failure = CliError::usage(format!("--url {shown} is not a valid server URL"));
+    let failure = CommandError::usage(format!("--url {shown} is not a valid server URL"));
     let with_scheme = format!("http://{shown}");
     let likely = with_scheme.parse::<Uri>().is_ok_and(|uri| uri.port().is_some());
     Err(failure.remedy(format!(
@@ -382,48 +406,11 @@ fn host(authority: &Authority) -> &str {
     authority.host().trim_matches(['[', ']'])
 }
 
-/// Converts an unsuccessful HTTP response into a command error.
-pub(crate) fn refusal(status: StatusCode, body: &Value, text: &str) -> CliError {
-    let part = |key: &str| body.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let what = [part("what"), part("message"), text.trim().to_owned()]
-        .into_iter()
-        .find(|text| !text.is_empty())
-        .unwrap_or_else(|| status.to_string());
-    let code = match part("code") {
-        code if code.is_empty() => format!("HTTP_{}", status.as_u16()),
-        code => code,
-    };
-    CliError::new(exit(status), &code, what).kept(part("kept")).remedy(part("do"))
-}
-
-fn exit(status: StatusCode) -> Exit {
-    match status.as_u16() {
-        401 | 403 => Exit::Denied,
-        404 => Exit::NotFound,
-        400..=499 => Exit::Refused,
-        502..=504 => Exit::Unreachable,
-        _ => Exit::Failed,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
 
     use super::*;
-
-    #[test]
-    fn error_response_keeps_connect_message_and_highwater_fields() {
-        let connect = serde_json::json!({"error_code": 404, "message": "Connector x not found"});
-        let failure = refusal(StatusCode::NOT_FOUND, &connect, "");
-        assert_eq!(failure.exit, Exit::NotFound);
-        assert_eq!(failure.what, "Connector x not found");
-
-        let ours = serde_json::json!({"code": "GONE", "what": "w", "kept": "k", "do": "d"});
-        let failure = refusal(StatusCode::GONE, &ours, "");
-        assert_eq!((failure.exit, failure.code.as_str()), (Exit::Refused, "GONE"));
-        assert_eq!((failure.kept.as_str(), failure.remedy.as_str()), ("k", "d"));
-    }
 
     #[test]
     fn an_address_without_its_scheme_is_a_usage_error() {

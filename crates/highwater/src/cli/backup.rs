@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Method;
+use highwater_control::error::{CommandError, blocking};
 use highwater_log::{CopyError, CopyProgress, Log, LogConfig, Occupancy, RealFileSystem, look};
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::args::{BackupArguments, Cli, RestoreArguments, TopicRestore};
-use crate::error::{CliError, blocking};
 use crate::output::{self, Progress, Report};
 use crate::server::{backed_up, exit_of, failed, restored};
 
@@ -19,7 +19,7 @@ use crate::server::{backed_up, exit_of, failed, restored};
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Runs `highwater backup`.
-pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report, CliError> {
+pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report, CommandError> {
     let result = match &asked.data_dir {
         None => by_server(cli, "backup", &json!({ "dir": asked.dir })).await?,
         Some(data_dir) => {
@@ -46,7 +46,7 @@ pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report,
 }
 
 /// Runs `highwater restore`.
-pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CliError> {
+pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CommandError> {
     let (dir, data_dir) = (asked.dir.clone(), asked.data_dir.clone());
     let result = here(move |progress| {
         let fs = Arc::new(RealFileSystem);
@@ -62,7 +62,7 @@ pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CliError
 }
 
 /// Runs `highwater topic restore`.
-pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Report, CliError> {
+pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Report, CommandError> {
     let TopicRestore { dir, topic, name, data_dir } = asked;
     let result = match data_dir {
         None => {
@@ -103,7 +103,7 @@ fn open(data_dir: &Path) -> Result<Log, CopyError> {
 /// Runs a backup or restore in this process, without a server, and prints its progress.
 async fn here(
     work: impl FnOnce(&CopyProgress) -> Result<Value, CopyError> + Send + 'static,
-) -> Result<Value, CliError> {
+) -> Result<Value, CommandError> {
     let progress = Arc::new(CopyProgress::default());
     let copied = Arc::clone(&progress);
     let mut working = std::pin::pin!(blocking(move || work(&copied)));
@@ -120,7 +120,7 @@ async fn here(
 }
 
 /// Starts a backup or restore job on the server and waits for its result.
-async fn by_server(cli: &Cli, what: &str, body: &Value) -> Result<Value, CliError> {
+async fn by_server(cli: &Cli, what: &str, body: &Value) -> Result<Value, CommandError> {
     let (api, path) = (Api::of(cli)?, format!("/highwater/v1/{what}"));
     api.call(Method::POST, &path, Some(body)).await?;
     let mut shown = Progress::new();
@@ -134,7 +134,7 @@ async fn by_server(cli: &Cli, what: &str, body: &Value) -> Result<Value, CliErro
             _ => {
                 let part = |name: &str| output::plain(&job["error"][name]);
                 let exit = exit_of(&part("code"));
-                return Err(CliError::new(exit, &part("code"), part("what"))
+                return Err(CommandError::new(exit, &part("code"), part("what"))
                     .kept(part("kept"))
                     .remedy(part("do")));
             }

@@ -2,12 +2,12 @@
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
+use highwater_control::error::CommandError;
 
 use super::args::Cli;
-use crate::error::CliError;
 use crate::output;
 
-pub(crate) fn run(shell: Shell) -> Result<(), CliError> {
+pub(crate) fn run(shell: Shell) -> Result<(), CommandError> {
     // Generate into memory first, because the generator panics when its output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "highwater", &mut script);

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{own_path, url_flag};
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::delivery::DeadLettersCommand;
-use super::capture::url_flag;
-use super::replicate::own_path;
 use super::status::safe;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain, shell_word};
 
 /// The server's limit of letters in one request.
@@ -20,7 +19,7 @@ const PAGE: usize = 500;
 /// The number of ids that one line of a result names.
 const NAMED: usize = 5;
 
-pub(crate) async fn run(cli: &Cli, command: &DeadLettersCommand) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, command: &DeadLettersCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     match command {
         DeadLettersCommand::List { connector, all, after, limit } => {
@@ -42,7 +41,7 @@ async fn page(
     after: Option<&str>,
     limit: usize,
     all: bool,
-) -> Result<Value, CliError> {
+) -> Result<Value, CommandError> {
     let after = after.map(|id| format!("&after={}", segment(id))).unwrap_or_default();
     api.get(&own_path(name, &format!("/dead-letters?limit={limit}&all={all}{after}"))).await
 }
@@ -78,7 +77,7 @@ fn list_text(api: &Api, name: &str, page: &Value) -> String {
 }
 
 /// Lists all ids before the replay begins, because a replay can cause new letters.
-async fn pending_ids(api: &Api, name: &str) -> Result<Vec<String>, CliError> {
+async fn pending_ids(api: &Api, name: &str) -> Result<Vec<String>, CommandError> {
     let mut ids = Vec::<String>::new();
     loop {
         let page = page(api, name, ids.last().map(String::as_str), PAGE, false).await?;
@@ -95,7 +94,7 @@ async fn resolve(
     verb: &str,
     ids: &[String],
     format: Output,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     let ids = if ids.is_empty() { pending_ids(api, name).await? } else { ids.to_vec() };
     let (path, mut progress) =
         (own_path(name, &format!("/dead-letters/{verb}")), output::Progress::new());
@@ -120,7 +119,7 @@ async fn resolve(
         return Ok(());
     }
     let what = format!("{failed} of {} dead letters could not be replayed", results.len());
-    Err(CliError::new(Exit::Failed, "DEAD_LETTERS_PENDING", what)
+    Err(CommandError::new(Exit::Failed, "DEAD_LETTERS_PENDING", what)
         .kept("the letters that failed")
         .remedy(format!(
             "fix the cause, then run highwater dead-letters replay {}{}",

@@ -2,18 +2,18 @@
 
 use highwater_broker::BrokerError;
 use highwater_connector::{Finding, Severity};
+use highwater_control::error::{CommandError, Exit};
 use highwater_log::{Occupancy, RealFileSystem};
 use serde_json::Value;
 
 use super::api::{Api, UNREACHABLE};
 use super::args::{Cli, DoctorFlags};
-use crate::error::{CliError, Exit};
 use crate::host::{OpenFiles, checks};
 use crate::output::{self, Output};
 use crate::server::{HTTP_ADDRESS, report};
 use crate::settings::{self, ServerFlags, Settings};
 
-pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CommandError> {
     let asked = Api::of(cli)?.get("/highwater/v1/doctor").await;
     let report = match asked {
         Ok(report) => report,
@@ -24,7 +24,7 @@ pub(crate) async fn run(cli: &Cli, flags: &DoctorFlags) -> Result<(), CliError> 
 }
 
 /// Prints a report. Returns an error if the report contains errors.
-pub(crate) fn print(output: Output, report: &Value) -> Result<(), CliError> {
+pub(crate) fn print(output: Output, report: &Value) -> Result<(), CommandError> {
     output::result(output, report, &text(report))?;
     let errors = report["errors"].as_u64().unwrap_or(0);
     if errors == 0 {
@@ -34,7 +34,7 @@ pub(crate) fn print(output: Output, report: &Value) -> Result<(), CliError> {
         1 => "the checks found 1 error".to_owned(),
         _ => format!("the checks found {errors} errors"),
     };
-    Err(CliError::new(Exit::Failed, "DOCTOR_FOUND_ERRORS", what)
+    Err(CommandError::new(Exit::Failed, "DOCTOR_FOUND_ERRORS", what)
         .kept("everything: highwater doctor changes nothing")
         .remedy("follow the \"do\" line of each error, then run highwater doctor again"))
 }
@@ -146,67 +146,6 @@ fn text(report: &Value) -> String {
     parts.join("\n\n")
 }
 
-/// Fails if any of the doctor's `findings` is an error. The message lists those findings, followed
-/// by the SQL that fixes them.
-pub(crate) fn prerequisites(findings: &[Value], next: &str) -> Result<(), CliError> {
-    prerequisites_of("source", findings, next)
-}
-
-/// Fails as [`prerequisites`] does. `role` is `source` or `target`.
-pub(crate) fn prerequisites_of(role: &str, findings: &[Value], next: &str) -> Result<(), CliError> {
-    let errors: Vec<&Value> = findings.iter().filter(|it| it["severity"] == "error").collect();
-    let Some(first) = errors.first() else { return Ok(()) };
-    let mut what = match errors.len() {
-        1 => format!("the {role} is not ready"),
-        count => format!("the {role} is not ready, for {count} reasons"),
-    };
-    for (number, finding) in (1..).zip(&errors) {
-        let [code, problem] = ["code", "what"].map(|key| output::plain(&finding[key]));
-        what += &format!("\n  {number}. {code}: {problem}");
-        what.extend(
-            Some(remedy_before_start(finding))
-                .filter(|it| !it.is_empty())
-                .map(|it| format!("\n     fix: {it}")),
-        );
-    }
-    let sql = errors.iter().filter_map(|finding| finding["sql"].as_str()).flat_map(str::lines);
-    let sql: String = sql.map(|line| format!("\n    {line}")).collect();
-    let remedy = match sql.as_str() {
-        "" => format!("fix the problems, then {next}"),
-        sql => format!(
-            "run this SQL in the database as an administrator, fix any other problems, then {next}\n{sql}"
-        ),
-    };
-    let error = CliError::unchanged(Exit::Failed, &output::plain(&first["code"]), what);
-    Err(error.remedy(remedy).about_keys(errors.into_iter().flat_map(keys)))
-}
-
-/// Returns the configuration keys that a validation's finding concerns.
-pub(crate) fn keys(finding: &Value) -> impl Iterator<Item = &str> {
-    output::items(&finding["keys"]).iter().filter_map(Value::as_str)
-}
-
-/// Returns a finding's remedy without its SQL, and without the steps that need a connector.
-fn remedy_before_start(finding: &Value) -> String {
-    let remedy = output::plain(&finding["do"]);
-    let steps = remedy.split("; ").filter(|step| !step.contains("highwater connector"));
-    // The SQL is shown separately.
-    let is_sql = |step: &&str| {
-        finding["sql"]
-            .as_str()
-            .is_some_and(|sql| sql.contains(step.trim_start_matches("as an administrator: ")))
-    };
-    let steps: Vec<&str> = steps.filter(|step| !step.contains("the task")).collect();
-    if steps.iter().all(is_sql) { String::new() } else { steps.join("; ") }
-}
-
-/// Returns a finding about a connector that does not exist yet, with the remedy that applies then.
-pub(crate) fn before_start(finding: &Value) -> Value {
-    let mut adapted = finding.clone();
-    adapted["do"] = remedy_before_start(finding).into();
-    adapted
-}
-
 pub(crate) fn paragraph(finding: &Value) -> String {
     let part = |name: &str| output::plain(&finding[name]);
     let head = format!("{} {}: {}", part("severity"), part("code"), part("subject"));
@@ -257,16 +196,6 @@ mod tests {
             found.contains(&"KAFKA_ADDRESS_TAKEN".into()) && found.contains(&HTTP_ADDRESS.into()),
             "{found:?}"
         );
-    }
-
-    #[test]
-    fn unmet_prerequisites_have_the_role_and_the_keys_of_their_errors() {
-        let finding =
-            |severity: &str, key: &str| serde_json::json!({ "severity": severity, "keys": [key] });
-        let findings = [finding("warning", "a"), finding("error", "b")];
-        let error = prerequisites_of("target", &findings, "retry").unwrap_err();
-        assert!(error.what.starts_with("the target is not ready"), "{error:?}");
-        assert!(error.is_about("b") && !error.is_about("a"));
     }
 
     #[test]

@@ -1,20 +1,20 @@
 //! `highwater history`: prints the changes of one row, which the server finds piece by piece.
 
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::text::printable;
+use highwater_control::units::grouped;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::api::Api;
 use super::args::Cli;
 use super::args::history::HistoryArguments;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output, Progress, items, plain, segment, shell_word};
-use crate::record_text::printable;
-use crate::units::grouped;
 
 /// Maximum number of entries that one request asks for.
 const PIECE_ENTRIES: usize = 500;
 
-pub(super) async fn run(cli: &Cli, arguments: &HistoryArguments) -> Result<(), CliError> {
+pub(super) async fn run(cli: &Cli, arguments: &HistoryArguments) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut search = Search { arguments, output: cli.output, latest: None, entries: Vec::new() };
@@ -22,7 +22,7 @@ pub(super) async fn run(cli: &Cli, arguments: &HistoryArguments) -> Result<(), C
         outcome = search.run(&api) => outcome,
         _ = interrupt.recv() => {
             let what = "the search was interrupted, so later changes may be missing";
-            Err(CliError::unchanged(Exit::Failed, "ROW_HISTORY_INTERRUPTED", what)
+            Err(CommandError::unchanged(Exit::Failed, "ROW_HISTORY_INTERRUPTED", what)
                 .remedy("run the command again, with --continue if it printed that"))
         }
     };
@@ -40,7 +40,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    async fn run(&mut self, api: &Api) -> Result<(), CliError> {
+    async fn run(&mut self, api: &Api) -> Result<(), CommandError> {
         let arguments = self.arguments;
         let topic = topic(api, arguments).await?;
         let (mut continuation, mut progress) = (arguments.continuation.clone(), Progress::new());
@@ -86,7 +86,7 @@ impl Search<'_> {
 
 /// Returns the topic with the table's changes. A name that is not that of a visible connector is
 /// taken as a topic, so that a grant on the topic is enough.
-async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, CliError> {
+async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, CommandError> {
     let (source, table) = (segment(&arguments.source), segment(&arguments.table));
     match api.get(&format!("/highwater/v1/connectors/{source}/tables?table={table}")).await {
         Ok(listing) => listing["topic"].as_str().map(str::to_owned).ok_or_else(|| {
@@ -94,7 +94,7 @@ async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, CliErr
                 "connector {} is not a database source, or its configuration is invalid",
                 arguments.source
             );
-            CliError::unchanged(Exit::Refused, "ROW_HISTORY_UNAVAILABLE", what)
+            CommandError::unchanged(Exit::Refused, "ROW_HISTORY_UNAVAILABLE", what)
                 .remedy("name the source that captures the table; highwater status lists them")
         }),
         Err(error) if ["CONNECTOR_NOT_FOUND", "HTTP_NOT_ALLOWED"].contains(&&*error.code) => {
@@ -104,12 +104,12 @@ async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, CliErr
     }
 }
 
-fn explained(error: CliError, arguments: &HistoryArguments) -> CliError {
+fn explained(mut error: CommandError, arguments: &HistoryArguments) -> CommandError {
     if error.code != "TOPIC_NOT_FOUND" {
         return error;
     }
-    let what = format!("{}, and no source {} has written records", error.what, arguments.source);
-    CliError { what, ..error }.remedy("highwater connector list")
+    error.what = format!("{}, and no source {} has written records", error.what, arguments.source);
+    error.remedy("highwater connector list")
 }
 
 fn path(

@@ -4,46 +4,42 @@
 mod api;
 pub(crate) mod args;
 mod backup;
-mod capture;
 mod completions;
 mod connector;
-mod cutover;
 mod dead_letters;
 mod doctor;
-mod endpoint;
 mod explain;
 mod history;
-mod lake;
 mod offset_moves;
 mod offsets;
 mod oracle;
-mod pipeline;
-mod replicate;
-mod routes;
+mod pipelines;
 mod servicenow;
 mod servicenow_snapshot;
 mod snapshot;
 mod status;
 mod stream;
+mod terminal;
 mod topic;
 mod translation;
 pub(crate) mod usage;
 mod users;
-mod verify;
 mod webhook;
 
-use crate::error::CliError;
-use crate::server::{self, Plugins};
+use highwater_control::error::CommandError;
+
+use crate::server::{self, Registry};
 use args::{Cli, Command};
+use pipelines::{capture, cutover, replicate, verify};
 
 /// Runs one command.
-pub(crate) async fn run(cli: &Cli, plugins: Plugins) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, registry: &Registry) -> Result<(), CommandError> {
     match &cli.command {
-        Command::Capture(arguments) => capture::run(cli, arguments, plugins).await,
-        Command::Replicate(arguments) => replicate::run(cli, arguments, plugins).await,
-        Command::Verify(arguments) => verify::run(cli, arguments).await,
-        Command::Cutover(arguments) => cutover::run(cli, arguments, plugins).await,
-        Command::Server(flags) => server::run(flags, routes::with(plugins)).await,
+        Command::Capture(arguments) => capture::run(cli, arguments, registry).await,
+        Command::Replicate(arguments) => replicate::run(cli, arguments, registry).await,
+        Command::Verify(arguments) => verify::run(cli, arguments, registry).await,
+        Command::Cutover(arguments) => cutover::run(cli, arguments, registry).await,
+        Command::Server(flags) => server::run(flags, registry).await,
         Command::Status { watch } => status::run(cli, *watch).await,
         Command::Connector { command } => {
             Ok(connector::run(cli, command).await?.print(cli.output)?)

@@ -1,10 +1,10 @@
 //! Plans, applies and lists changes of a connector's stored offset, for `highwater offsets`.
 
 use axum::http::Method;
+use highwater_control::error::{CommandError, Exit};
 use serde_json::{Map, Value, json};
 
 use super::api::{Api, segment};
-use crate::error::{CliError, Exit};
 use crate::output::{self, Report, items, plain, shell_word};
 
 /// A request from the command line to move a connector's offset.
@@ -28,17 +28,17 @@ impl Move<'_> {
 
     /// Asks the server for the plan of the offset move. Returns an error if the server would refuse
     /// the move.
-    async fn plan(&self, api: &Api) -> Result<Value, CliError> {
+    async fn plan(&self, api: &Api) -> Result<Value, CommandError> {
         let body = json!({ "to": self.to, "partition": self.partition });
         let plan = api.call(Method::POST, &self.path("plan"), Some(&body)).await?;
         let Some(refused) = plan.get("refused").filter(|it| !it.is_null()) else { return Ok(plan) };
         let part = |name: &str| plain(&refused[name]);
-        Err(CliError::new(Exit::Refused, &part("code"), part("what"))
+        Err(CommandError::new(Exit::Refused, &part("code"), part("what"))
             .kept(part("kept"))
             .remedy(part("do")))
     }
 
-    pub(super) async fn dry_run(&self, api: &Api) -> Result<Report, CliError> {
+    pub(super) async fn dry_run(&self, api: &Api) -> Result<Report, CommandError> {
         let mut plan = self.plan(api).await?;
         let mut command = format!("{} --plan {}", self.command(), plain(&plan["hash"]));
         if let Some(needed) = plan["needs"]["allow_skip"].as_str() {
@@ -63,11 +63,11 @@ impl Move<'_> {
         Ok(Report::new(plan, output::facts(&facts)))
     }
 
-    pub(super) async fn apply(&self, api: &Api) -> Result<Report, CliError> {
+    pub(super) async fn apply(&self, api: &Api) -> Result<Report, CommandError> {
         let dry_run = format!("{} --dry-run", self.command());
         if self.reason.trim().is_empty() {
             let error =
-                CliError::unchanged(Exit::Refused, "REQUEST_INVALID", "--reason is missing");
+                CommandError::unchanged(Exit::Refused, "REQUEST_INVALID", "--reason is missing");
             return Err(error.remedy(format!("add --reason TEXT, or see the plan: {dry_run}")));
         }
         let hash = match self.hash {
@@ -115,7 +115,7 @@ fn lines(label: &'static str, sentences: &Value) -> impl Iterator<Item = (&'stat
     labels.zip(items(sentences).iter().map(plain))
 }
 
-pub(super) async fn history(api: &Api, name: &str) -> Result<Report, CliError> {
+pub(super) async fn history(api: &Api, name: &str) -> Result<Report, CommandError> {
     let answer = api.get(&format!("/highwater/v1/connectors/{}/history", segment(name))).await?;
     let entry = |moved: &Value| {
         // Another user wrote the reason, so it must not control the terminal.

@@ -1,6 +1,7 @@
 //! The `highwater offsets` commands.
 
 use axum::http::Method;
+use highwater_control::error::{CommandError, Exit};
 use serde_json::{Map, Value, json};
 
 use super::api::{Api, segment};
@@ -8,10 +9,9 @@ use super::args::{Cli, OffsetsCommand};
 use super::connector;
 use super::offset_moves::{self, Move};
 use super::oracle::actions;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output, Report};
 
-pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let report = match command {
         OffsetsCommand::Show { name } => return show(&api, cli.output, name).await,
@@ -43,7 +43,7 @@ pub(crate) async fn run(cli: &Cli, command: &OffsetsCommand) -> Result<(), CliEr
     Ok(report?.print(cli.output)?)
 }
 
-async fn show(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
+async fn show(api: &Api, output: Output, name: &str) -> Result<(), CommandError> {
     let answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
     if output == Output::Json {
         output::json(&answer)?;
@@ -81,7 +81,7 @@ async fn change(
     name: &str,
     query: &str,
     body: Option<&Value>,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}/offsets{query}", segment(name));
     // Once the offset is deleted, nothing reads what the source still retains, so report it.
     let removed = method == Method::DELETE;
@@ -98,7 +98,7 @@ pub(super) fn query(allow_skip: bool, reason: &str) -> String {
 }
 
 /// Returns a connector's stored offsets, each as `{partition, offset}`.
-pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CliError> {
+pub(super) async fn stored(api: &Api, name: &str) -> Result<Vec<Value>, CommandError> {
     let mut answer = api.get(&format!("/connectors/{}/offsets", segment(name))).await?;
     match answer["offsets"].take() {
         Value::Array(entries) => Ok(entries),
@@ -112,7 +112,7 @@ fn chosen(
     name: &str,
     entries: Vec<Value>,
     partition: &Map<String, Value>,
-) -> Result<Value, CliError> {
+) -> Result<Value, CommandError> {
     let has = |entry: &Value| {
         let stored = |key: &str| output::plain(&entry["partition"][key]);
         partition.iter().all(|(key, value)| stored(key) == output::plain(value))
@@ -121,7 +121,7 @@ fn chosen(
     match (fitting.len(), partition.is_empty()) {
         (1, _) => Ok(fitting.remove(0)),
         (0, false) => Ok(json!({ "partition": partition, "offset": {} })),
-        (0, true) => Err(CliError::unchanged(
+        (0, true) => Err(CommandError::unchanged(
             Exit::Refused,
             "NO_OFFSET",
             format!("connector {name} has no stored offset to change"),
@@ -130,7 +130,7 @@ fn chosen(
             "start the connector once so that it stores its first offset; for a sink, you can instead specify \
              the partition with --partition",
         )),
-        (several, _) => Err(CliError::unchanged(
+        (several, _) => Err(CommandError::unchanged(
             Exit::Refused,
             "SEVERAL_OFFSETS",
             format!("connector {name} has {several} matching stored offsets, but this command changes only one"),
@@ -143,11 +143,11 @@ fn chosen(
 }
 
 /// Parses FIELD=VALUE arguments, converting each value with `read`.
-fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>, CliError> {
+fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>, CommandError> {
     let pair = |text: &String| {
         let (key, value) = text
             .split_once('=')
-            .ok_or_else(|| CliError::usage(format!("{text} is not FIELD=VALUE")))?;
+            .ok_or_else(|| CommandError::usage(format!("{text} is not FIELD=VALUE")))?;
         Ok((key.to_owned(), read(value)))
     };
     given.iter().map(pair).collect()
@@ -155,13 +155,15 @@ fn pairs(given: &[String], read: fn(&str) -> Value) -> Result<Map<String, Value>
 
 /// Edits a stored offset: removes the fields named in `remove`, and sets the `FIELD=VALUE` pairs in
 /// `fields`.
-fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, CliError> {
+fn edited(mut entry: Value, fields: &[String], remove: &[String]) -> Result<Value, CommandError> {
     let offset = entry["offset"]
         .as_object_mut()
-        .ok_or_else(|| CliError::usage("the stored offset is not a map of fields"))?;
+        .ok_or_else(|| CommandError::usage("the stored offset is not a map of fields"))?;
     for key in remove {
         if offset.remove(key).is_none() {
-            return Err(CliError::usage(format!("the stored offset has no field {key} to remove")));
+            return Err(CommandError::usage(format!(
+                "the stored offset has no field {key} to remove"
+            )));
         }
     }
     offset.extend(pairs(fields, primitive)?);

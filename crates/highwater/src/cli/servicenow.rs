@@ -10,6 +10,7 @@ use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConnectorError, ErrorKind, Problem, PropertyOutcome,
     SinkConnector as _, SourceConnector as _,
 };
+use highwater_control::error::{CommandError, Exit, listed};
 use highwater_servicenow::cutover::{Check, Report};
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource, confluent};
 use highwater_worker::SecretProviders;
@@ -18,14 +19,13 @@ use serde_json::json;
 use super::args::servicenow::{ServiceNowCommand, VerifyArguments};
 use super::connector::configs::{declared, own_name};
 use super::translation;
-use crate::error::{CliError, Exit, listed};
 use crate::output::{self, Output, Progress};
 
 /// Number of row ids that text output lists for each kind of difference, such as missing rows. JSON
 /// output lists all ids.
 const NAMED: usize = 3;
 
-pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), CliError> {
+pub(crate) async fn run(output: Output, command: &ServiceNowCommand) -> Result<(), CommandError> {
     match command {
         ServiceNowCommand::Translate { file, last_poll, margin } => {
             translate(file, last_poll.as_deref(), *margin)
@@ -56,10 +56,10 @@ fn own(
     definition.parse(&given, &[])
 }
 
-fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), CliError> {
+fn translate(file: &Path, last_poll: Option<&str>, margin: u32) -> Result<(), CommandError> {
     let old = declared(file, own_name(file))?;
     let new = confluent::translate(&old.properties, last_poll, margin).map_err(|why| {
-        CliError::usage(format!("{} cannot be translated: {why}", file.display()))
+        CommandError::usage(format!("{} cannot be translated: {why}", file.display()))
     })?;
     translation::print(&old.name, &new)?;
     new.with(PropertyOutcome::Dropped)
@@ -78,13 +78,13 @@ fn problems(given: BTreeMap<String, String>) -> Vec<Problem> {
     problems
 }
 
-async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), CliError> {
+async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), CommandError> {
     let VerifyArguments { file, alias, since, grace, records } = arguments;
     let (secrets, instances) = (local_secrets(), Instances::new(anywhere()));
     let config = secrets
         .reveal(&declared(file, "source")?.properties)
         .and_then(|given| own(ServiceNowSource::new(instances.clone()).config(), given))
-        .map_err(|problems| CliError::usage(listed(&problems)))?;
+        .map_err(|problems| CommandError::usage(listed(&problems)))?;
     let mut check = Check::new(config, alias.as_deref(), since).map_err(failure)?;
     records.iter().try_for_each(|file| take(&mut check, file))?;
     let mut progress = Progress::new();
@@ -98,13 +98,13 @@ async fn verify(output: Output, arguments: &VerifyArguments) -> Result<(), CliEr
     }
     let what =
         format!("{} rows are missing and {} are stale", report.missing.len(), report.stale.len());
-    Err(CliError::unchanged(Exit::Failed, "SNOW_ROWS_MISSING", what)
+    Err(CommandError::unchanged(Exit::Failed, "SNOW_ROWS_MISSING", what)
         .remedy("stop the source connector, then move its offset to before these rows with highwater offsets \
              set"))
 }
 
-fn take(check: &mut Check, file: &Path) -> Result<(), CliError> {
-    let unusable = |why: String| CliError::usage(format!("{}: {why}", file.display()));
+fn take(check: &mut Check, file: &Path) -> Result<(), CommandError> {
+    let unusable = |why: String| CommandError::usage(format!("{}: {why}", file.display()));
     let lines =
         BufReader::new(File::open(file).map_err(|error| unusable(error.to_string()))?).lines();
     for (number, line) in (1_u64..).zip(lines) {
@@ -116,14 +116,14 @@ fn take(check: &mut Check, file: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
-fn failure(error: ConnectorError) -> CliError {
+fn failure(error: ConnectorError) -> CommandError {
     let (exit, remedy) = match (error.code, error.kind) {
         ("SNOW_UNAVAILABLE", _) => (Exit::Unreachable, "check snow.url, then retry"),
         ("SNOW_LOGIN_REFUSED", _) => (Exit::Denied, &*error.remedy),
         (_, ErrorKind::Configuration) => (Exit::Usage, &*error.remedy),
         _ => (Exit::Refused, &*error.remedy),
     };
-    CliError::unchanged(exit, error.code, &error.what).remedy(remedy)
+    CommandError::unchanged(exit, error.code, &error.what).remedy(remedy)
 }
 
 fn text(report: &Report) -> String {

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use highwater_connector::Problem;
+use highwater_control::error::{CommandError, Exit, listed};
 use highwater_servicenow::snapshot::{Request, Snapshots};
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
 use super::args::SnapshotArguments;
 use super::offsets;
-use crate::error::{CliError, Exit, listed};
 use crate::output::{items, plain, shell_word};
 
 /// Maximum wait for the connector's tasks to stop.
@@ -36,11 +36,11 @@ impl<'a> Source<'a> {
         Some(Self { api, name, properties })
     }
 
-    pub(super) async fn report(&self, tables: &[String]) -> Result<Value, CliError> {
+    pub(super) async fn report(&self, tables: &[String]) -> Result<Value, CommandError> {
         Ok(self.snapshots().await?.report(tables))
     }
 
-    pub(super) async fn request(&self, asked: &SnapshotArguments) -> Result<Value, CliError> {
+    pub(super) async fn request(&self, asked: &SnapshotArguments) -> Result<Value, CommandError> {
         let id = jiff::Timestamp::now().as_millisecond().to_string();
         let request = Request {
             tables: &asked.tables,
@@ -54,7 +54,7 @@ impl<'a> Source<'a> {
         Ok(json!({ "request": id, "tables": aliases }))
     }
 
-    pub(super) async fn cancel(&self) -> Result<Value, CliError> {
+    pub(super) async fn cancel(&self) -> Result<Value, CommandError> {
         let count = self.snapshots().await?.cancel().len();
         if count > 0 {
             self.edit("snapshot cancelled", |snapshots| Ok(snapshots.cancel())).await?;
@@ -62,7 +62,7 @@ impl<'a> Source<'a> {
         Ok(json!({ "cancelled": count }))
     }
 
-    async fn snapshots(&self) -> Result<Snapshots, CliError> {
+    async fn snapshots(&self) -> Result<Snapshots, CommandError> {
         Snapshots::new(&self.properties, &offsets::stored(self.api, self.name).await?)
             .map_err(usage)
     }
@@ -77,7 +77,7 @@ impl<'a> Source<'a> {
         &self,
         reason: &str,
         plan: impl FnOnce(Snapshots) -> Result<Vec<Value>, Problem>,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), CommandError> {
         let before = plain(&self.api.get(&self.path("status")).await?["connector"]["state"]);
         self.api.call(Method::PUT, &self.path("stop"), None).await?;
         let edited = async {
@@ -102,19 +102,19 @@ impl<'a> Source<'a> {
         edited
     }
 
-    async fn await_stop(&self) -> Result<(), CliError> {
+    async fn await_stop(&self) -> Result<(), CommandError> {
         let is_stopped =
             |it: &Value| it["connector"]["state"] == "STOPPED" && items(&it["tasks"]).is_empty();
         if self.await_state(is_stopped).await? {
             return Ok(());
         }
         let what = format!("connector {} did not stop in time", self.name);
-        Err(CliError::unchanged(Exit::Refused, "CONNECTOR_NOT_STOPPED", what)
+        Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_NOT_STOPPED", what)
             .remedy("repeat the command"))
     }
 
     /// Waits until the status satisfies `is_wanted`. Returns false on a timeout.
-    async fn await_state(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<bool, CliError> {
+    async fn await_state(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<bool, CommandError> {
         let began = Instant::now();
         while !is_wanted(&self.api.get(&self.path("status")).await?) {
             if began.elapsed() > STOP_TIMEOUT {
@@ -126,6 +126,6 @@ impl<'a> Source<'a> {
     }
 }
 
-fn usage(problem: Problem) -> CliError {
-    CliError::usage(listed(&[problem]))
+fn usage(problem: Problem) -> CommandError {
+    CommandError::usage(listed(&[problem]))
 }

@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_control::error::{CommandError, Exit};
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
 use super::args::{Cli, SnapshotArguments};
 use super::servicenow_snapshot::Source;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain, shell_word};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ const GRACE: Duration = Duration::from_secs(60);
 /// request.
 const REPORT_GRACE: Duration = Duration::from_secs(15);
 
-pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CommandError> {
     let (api, name) = (Api::of(cli)?, &asked.connector);
     let see = format!("highwater snapshot {} --status shows the progress", shell_word(name));
     let servicenow = Source::find(&api, name).await;
@@ -48,7 +48,7 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), CliE
     let accepted = match &servicenow {
         Some(source) => source.request(asked).await?,
         None if asked.since.is_some() || asked.until.is_some() => {
-            return Err(CliError::usage(
+            return Err(CommandError::usage(
                 "--since and --until apply only to ServiceNow; use --where",
             ));
         }
@@ -79,7 +79,7 @@ async fn report(
     name: &str,
     servicenow: Option<&Source<'_>>,
     named: &[String],
-) -> Result<Value, CliError> {
+) -> Result<Value, CommandError> {
     if let Some(source) = servicenow {
         return source.report(named).await;
     }
@@ -185,7 +185,7 @@ async fn wait(
     servicenow: Option<&Source<'_>>,
     mut request: Request,
     format: Output,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     let (mut progress, mut last_healthy) = (output::Progress::new(), Instant::now());
     loop {
         // The status is read first, so that a snapshot which ends just before a stop counts as done.
@@ -231,7 +231,7 @@ async fn wait(
 }
 
 /// Returns the error for the first table that was not completed.
-fn failure(name: &str, tables: &[Value], flags: &str) -> Option<CliError> {
+fn failure(name: &str, tables: &[Value], flags: &str) -> Option<CommandError> {
     let entry = tables.iter().find(|entry| entry["state"] != "completed")?;
     let (table, state) = (plain(&entry["table"]), plain(&entry["state"]));
     let reason = entry["reason"].as_str().map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -245,7 +245,7 @@ fn failure(name: &str, tables: &[Value], flags: &str) -> Option<CliError> {
     Some(error)
 }
 
-fn dropped(name: &str, table: &str, request: &Request) -> CliError {
+fn dropped(name: &str, table: &str, request: &Request) -> CommandError {
     let (id, quoted) = (plain(&request.accepted["request"]), shell_word(name));
     incomplete(format!(
         "connector {name} reports no snapshot of {table} for request {id}: the task rejected it, or another request replaced it"
@@ -259,8 +259,8 @@ fn dropped(name: &str, table: &str, request: &Request) -> CliError {
     ))
 }
 
-fn incomplete(what: String) -> CliError {
-    CliError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", what)
+fn incomplete(what: String) -> CommandError {
+    CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", what)
 }
 
 #[cfg(test)]

@@ -3,15 +3,15 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::text::printable;
+use highwater_control::units;
 use serde_json::Value;
 
 use super::api::Api;
 use super::args::Cli;
 use super::connector::status::{dead_letter_summary, stale_summary};
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain};
-use crate::record_text::printable;
-use crate::units;
 
 const PATH: &str = "/highwater/v1/overview";
 
@@ -27,7 +27,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Moves the cursor to the top left and clears the screen (ECMA-48 CUP and ED).
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let overview = api.get(PATH).await?;
     if watch {
@@ -37,14 +37,14 @@ pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CliError> {
     if overview["blocked"] != true {
         return Ok(());
     }
-    Err(CliError::new(Exit::Failed, "STATUS_BLOCKED", "something has failed or is blocked")
+    Err(CommandError::new(Exit::Failed, "STATUS_BLOCKED", "something has failed or is blocked")
         .remedy("follow the \"do\" line of each problem, then run highwater status again"))
 }
 
 /// Prints the overview repeatedly until the user interrupts the command. Continues across a restart
 /// of the server.
-async fn follow(api: &Api, format: Output, first: Value) -> Result<(), CliError> {
-    let mut answer: Result<Value, CliError> = Ok(first);
+async fn follow(api: &Api, format: Output, first: Value) -> Result<(), CommandError> {
+    let mut answer: Result<Value, CommandError> = Ok(first);
     loop {
         let (document, screen) = match answer {
             Ok(overview) => (overview.to_string(), text(&api.url, &overview)),

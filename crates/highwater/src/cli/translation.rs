@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{Problem, PropertyOutcome, Translated, Translation};
+use highwater_control::error::{CommandError, Exit, listed};
 use serde_json::json;
 
-use crate::error::{CliError, Exit, listed};
 use crate::output::{self, Output};
 
 /// Substrings of property names whose values may be secrets, in addition to those that the worker
@@ -56,7 +56,7 @@ pub(crate) fn complete(
     code: &str,
     new: &Translation,
     mut refused: Vec<Problem>,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     refused
         .retain(|problem| !new.config.get(&problem.key).is_some_and(|value| is_reference(value)));
     let manual = new
@@ -66,7 +66,7 @@ pub(crate) fn complete(
     if left.is_empty() {
         return Ok(());
     }
-    Err(CliError::new(Exit::Usage, code, listed(&left))
+    Err(CommandError::new(Exit::Usage, code, listed(&left))
         .kept("all other properties were translated and printed")
         .remedy("complete the configuration manually, then run highwater connector validate --file FILE"))
 }

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use highwater_connector::{mask_connection_string, nearest};
+use highwater_control::error::CommandError;
 
-use crate::error::CliError;
 use crate::output::Output;
 
 /// Prints clap's output: help and version unchanged, and a parsing error in Highwater's error
@@ -19,7 +19,7 @@ pub(crate) fn report(error: &clap::Error) -> ExitCode {
         let _ = error.print();
         return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
     }
-    failure(&error.render().to_string(), &arguments).report(output)
+    crate::output::error(&failure(&error.render().to_string(), &arguments), output)
 }
 
 /// Detects the requested output format from the raw arguments, which clap could not parse.
@@ -34,7 +34,7 @@ fn output(arguments: &[String]) -> Output {
 ///
 /// The remedy names the subcommand from clap's usage line. Without a usage line, it names the
 /// subcommand from `arguments`.
-fn failure(text: &str, arguments: &[String]) -> CliError {
+fn failure(text: &str, arguments: &[String]) -> CommandError {
     // An argument that is one connection string may have a password with spaces.
     let masked = |text: String, argument: &String| match argument.is_empty() {
         true => text,
@@ -51,7 +51,7 @@ fn failure(text: &str, arguments: &[String]) -> CliError {
         .collect();
     let is_command = |word: &&str| word.chars().all(|it| it.is_ascii_lowercase());
     let command: Vec<&str> = usage.split_whitespace().take_while(is_command).collect();
-    CliError::usage(joined(&what)).remedy(format!("{} --help", command.join(" ")))
+    CommandError::usage(joined(&what)).remedy(format!("{} --help", command.join(" ")))
 }
 
 /// Returns true if `line` is a clap suggestion for a word that looks similar but means something
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
     use crate::cli::args::Cli;
 
-    fn refused(arguments: &[&str]) -> CliError {
+    fn refused(arguments: &[&str]) -> CommandError {
         let error = Cli::try_parse_from(arguments).unwrap_err();
         let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
         failure(&error.render().to_string(), &arguments)

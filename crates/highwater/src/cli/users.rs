@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 use highwater_access::{
     AccessError, Grant, Hash, Password, Role, Token, User, Users, UsersFile, Verifier, check_name,
 };
+use highwater_control::error::{CommandError, Exit};
 use serde_json::{Value, json};
 
 use super::args::{
     Cli, PasswordSource, RoleName, UserAdd, UserArguments, UserChange, UserCommand, UserToken,
 };
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output};
 use crate::settings;
 
 /// Maximum size of a password input, in bytes.
 const LONGEST_INPUT: u64 = 64 << 10;
 
-pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CliError> {
+pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CommandError> {
     let file = UsersFile::new(path(arguments)?);
     let done = match &arguments.command {
         UserCommand::List => return list(&file, cli.output),
@@ -35,20 +35,20 @@ pub(crate) fn run(cli: &Cli, arguments: &UserArguments) -> Result<(), CliError> 
 }
 
 /// Returns the path given with `--users-file`, or else the one in the server's configuration file.
-fn path(arguments: &UserArguments) -> Result<PathBuf, CliError> {
+fn path(arguments: &UserArguments) -> Result<PathBuf, CommandError> {
     if let Some(path) = &arguments.users_file {
         return Ok(path.clone());
     }
     let missing = || {
-        CliError::usage("no users file was specified")
+        CommandError::usage("no users file was specified")
             .remedy("add --users-file FILE, or --config FILE with access.users_file set")
     };
     let config = arguments.config.as_deref().ok_or_else(missing)?;
     settings::users_file(config)?.ok_or_else(missing)
 }
 
-fn list(file: &UsersFile, output: Output) -> Result<(), CliError> {
-    let contents = file.read()?;
+fn list(file: &UsersFile, output: Output) -> Result<(), CommandError> {
+    let contents = file.read().map_err(command_error)?;
     let users: Vec<&User> = contents.users.iter().collect();
     let document = users.iter().map(|user| shown(user)).collect();
     let rows: Vec<Vec<String>> = users.iter().map(|user| row(user)).collect();
@@ -75,9 +75,9 @@ fn row(user: &User) -> Vec<String> {
     vec![user.name.clone(), role.to_owned(), password.to_owned(), tokens, grants.join("; ")]
 }
 
-fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, CliError> {
+fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, CommandError> {
     let name = &asked.name;
-    check_name(name)?;
+    check_name(name).map_err(command_error)?;
     let grants = grants(&asked.grants)?;
     let verifiers = if asked.no_password { Vec::new() } else { verifiers(&asked.source)? };
     let (role, tokens) = (asked.role.map(role), Vec::new());
@@ -89,11 +89,15 @@ fn add(file: &UsersFile, asked: &UserAdd) -> Result<String, CliError> {
             Ok(())
         }
     };
-    file.change(put)?;
+    file.change(put).map_err(command_error)?;
     Ok(format!("user {name} was added"))
 }
 
-fn set_password(file: &UsersFile, name: &str, source: &PasswordSource) -> Result<String, CliError> {
+fn set_password(
+    file: &UsersFile,
+    name: &str,
+    source: &PasswordSource,
+) -> Result<String, CommandError> {
     let verifiers = verifiers(source)?;
     edit(file, name, |user| user.verifiers = verifiers)?;
     Ok(format!(
@@ -101,7 +105,7 @@ fn set_password(file: &UsersFile, name: &str, source: &PasswordSource) -> Result
     ))
 }
 
-fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CliError> {
+fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CommandError> {
     let (given, taken) = (grants(&asked.grants)?, grants(&asked.revoke)?);
     edit(file, &asked.name, |user| {
         user.grants.retain(|grant| !taken.contains(grant));
@@ -120,7 +124,7 @@ fn change(file: &UsersFile, asked: &UserChange) -> Result<String, CliError> {
     Ok(format!("user {} is changed", asked.name))
 }
 
-fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<(), CliError> {
+fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<(), CommandError> {
     let edited = |users: &mut Users| {
         let unknown = || AccessError::Unknown { name: name.to_owned() };
         let mut user = users.get(name).cloned().ok_or_else(unknown)?;
@@ -128,19 +132,27 @@ fn edit(file: &UsersFile, name: &str, change: impl FnOnce(&mut User)) -> Result<
         users.put(user);
         Ok(())
     };
-    file.change(edited).map_err(CliError::from)
+    file.change(edited).map_err(command_error)
 }
 
 /// Creates an authentication token for a user. With `--to-file`, writes the file before activating
 /// the token, so that a failed write does not leave an unusable token active.
-fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CliError> {
+fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CommandError> {
     let UserToken { name, label, to_file, .. } = asked;
-    let (token, new) = Token::mint(label)?;
-    let there = file.read()?;
-    let user = there.users.get(name).ok_or_else(|| AccessError::Unknown { name: name.clone() })?;
+    let (token, new) = Token::mint(label).map_err(command_error)?;
+    let there = file.read().map_err(command_error)?;
+    let user = there
+        .users
+        .get(name)
+        .ok_or_else(|| AccessError::Unknown { name: name.clone() })
+        .map_err(command_error)?;
     if user.tokens.iter().any(|token| token.label() == label) {
         let (name, label) = (name.clone(), label.clone());
-        return Err(AccessError::Token { name, label, why: "already has a token labelled" }.into());
+        return Err(command_error(AccessError::Token {
+            name,
+            label,
+            why: "already has a token labelled",
+        }));
     }
     let done = format!("user {name} has a token {label}");
     let mut document = json!({ "done": done, "users_file": file.path() });
@@ -159,7 +171,7 @@ fn token(file: &UsersFile, asked: &UserToken, output: Output) -> Result<(), CliE
 }
 
 /// Writes a secret to a new file that only its owner can read.
-fn keep(path: &Path, secret: &str) -> Result<(), CliError> {
+fn keep(path: &Path, secret: &str) -> Result<(), CommandError> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
     let mut options = std::fs::OpenOptions::new();
@@ -167,13 +179,13 @@ fn keep(path: &Path, secret: &str) -> Result<(), CliError> {
     let written =
         file.and_then(|mut file| writeln!(file, "{secret}").and_then(|()| file.sync_all()));
     written.map_err(|error| {
-        CliError::usage(format!("{} cannot be written: {error}", path.display()))
+        CommandError::usage(format!("{} cannot be written: {error}", path.display()))
             .kept("nothing was changed")
             .remedy("specify a file that does not exist yet, in a writable folder")
     })
 }
 
-fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, CliError> {
+fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, CommandError> {
     let UserToken { name, label, .. } = asked;
     let mut gone = false;
     edit(file, name, |user| {
@@ -185,21 +197,21 @@ fn revoke(file: &UsersFile, asked: &UserToken) -> Result<String, CliError> {
         return Ok(format!("user {name} has no token {label} any more"));
     }
     let (name, label) = (name.clone(), label.clone());
-    Err(AccessError::Token { name, label, why: "has no token labelled" }.into())
+    Err(command_error(AccessError::Token { name, label, why: "has no token labelled" }))
 }
 
-fn remove(file: &UsersFile, name: &str) -> Result<String, CliError> {
+fn remove(file: &UsersFile, name: &str) -> Result<String, CommandError> {
     let removed = |users: &mut Users| match users.remove(name) {
         true => Ok(()),
         false => Err(AccessError::Unknown { name: name.to_owned() }),
     };
-    file.change(removed)?;
+    file.change(removed).map_err(command_error)?;
     Ok(format!("user {name} was removed; its open connections end at their next request"))
 }
 
-fn grants(texts: &[String]) -> Result<Vec<Grant>, CliError> {
+fn grants(texts: &[String]) -> Result<Vec<Grant>, CommandError> {
     let grants = texts.iter().map(|text| text.parse());
-    grants.collect::<Result<_, AccessError>>().map_err(CliError::from)
+    grants.collect::<Result<_, AccessError>>().map_err(command_error)
 }
 
 const fn role(name: RoleName) -> Role {
@@ -211,21 +223,23 @@ const fn role(name: RoleName) -> Role {
 }
 
 /// Reads the password and returns its SCRAM verifier for every supported hash.
-fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, CliError> {
+fn verifiers(source: &PasswordSource) -> Result<Vec<Verifier>, CommandError> {
     let password = password(source)?;
     if let Some(why) = password.weakness() {
-        return Err(AccessError::Password { why }.into());
+        return Err(command_error(AccessError::Password { why }));
     }
     Ok(Hash::ALL.map(|hash| Verifier::new(hash, &password)).to_vec())
 }
 
 /// Reads the password from a file, an environment variable or standard input. It is never an
 /// argument, because every user of the machine can see arguments.
-fn password(source: &PasswordSource) -> Result<Password, CliError> {
+fn password(source: &PasswordSource) -> Result<Password, CommandError> {
     let bytes = match (&source.password_file, &source.password_env) {
         (Some(path), _) => of_file(path)?,
         (None, Some(variable)) => std::env::var(variable)
-            .map_err(|_| CliError::usage(format!("environment variable {variable} is not set")))?
+            .map_err(|_| {
+                CommandError::usage(format!("environment variable {variable} is not set"))
+            })?
             .into_bytes(),
         (None, None) if std::io::stdin().is_terminal() => asked_for()?,
         (None, None) => all(std::io::stdin())?,
@@ -234,9 +248,9 @@ fn password(source: &PasswordSource) -> Result<Password, CliError> {
     Ok(Password::new(&bytes[..end]))
 }
 
-fn of_file(path: &Path) -> Result<Vec<u8>, CliError> {
+fn of_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     let failed = |error| {
-        CliError::usage(format!("{} cannot be read: {error}", path.display()))
+        CommandError::usage(format!("{} cannot be read: {error}", path.display()))
             .remedy("specify a file that contains only the password")
     };
     std::fs::File::open(path).and_then(all).map_err(failed)
@@ -249,10 +263,10 @@ fn all(input: impl std::io::Read) -> std::io::Result<Vec<u8>> {
 }
 
 /// Prompts for the password twice, with echo disabled.
-fn asked_for() -> Result<Vec<u8>, CliError> {
+fn asked_for() -> Result<Vec<u8>, CommandError> {
     let first = typed("Password: ")?;
     if typed("Repeat password: ")? != first {
-        return Err(CliError::usage("the passwords do not match"));
+        return Err(CommandError::usage("the passwords do not match"));
     }
     Ok(first.into_bytes())
 }
@@ -272,32 +286,30 @@ pub(super) fn typed(prompt: &str) -> std::io::Result<String> {
     Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }
 
-impl From<AccessError> for CliError {
-    fn from(error: AccessError) -> Self {
-        let (exit, remedy) = match error {
-            AccessError::File { .. } => (Exit::Failed, "specify a file in a writable folder"),
-            AccessError::Exposed { .. } => (Exit::Refused, "chmod 600 FILE"),
-            AccessError::Invalid { .. } => (Exit::Failed, "correct the line, or restore the file"),
-            AccessError::Exists { .. } => (
-                Exit::Refused,
-                "modify the existing user with highwater user change or highwater user password",
-            ),
-            AccessError::Unknown { .. } => {
-                (Exit::NotFound, "highwater user list shows the existing users")
-            }
-            AccessError::Name { .. }
-            | AccessError::Password { .. }
-            | AccessError::TokenLabel { .. } => (Exit::Usage, "choose another value"),
-            AccessError::Token { .. } => (
-                Exit::Refused,
-                "highwater user list shows the tokens; choose another label with --label",
-            ),
-            AccessError::Grant { .. } | AccessError::SubjectRule { .. } => {
-                (Exit::Usage, "see highwater user add --help for examples")
-            }
-        };
-        CliError::unchanged(exit, error.code(), error.to_string()).remedy(remedy)
-    }
+fn command_error(error: AccessError) -> CommandError {
+    let (exit, remedy) = match error {
+        AccessError::File { .. } => (Exit::Failed, "specify a file in a writable folder"),
+        AccessError::Exposed { .. } => (Exit::Refused, "chmod 600 FILE"),
+        AccessError::Invalid { .. } => (Exit::Failed, "correct the line, or restore the file"),
+        AccessError::Exists { .. } => (
+            Exit::Refused,
+            "modify the existing user with highwater user change or highwater user password",
+        ),
+        AccessError::Unknown { .. } => {
+            (Exit::NotFound, "highwater user list shows the existing users")
+        }
+        AccessError::Name { .. }
+        | AccessError::Password { .. }
+        | AccessError::TokenLabel { .. } => (Exit::Usage, "choose another value"),
+        AccessError::Token { .. } => (
+            Exit::Refused,
+            "highwater user list shows the tokens; choose another label with --label",
+        ),
+        AccessError::Grant { .. } | AccessError::SubjectRule { .. } => {
+            (Exit::Usage, "see highwater user add --help for examples")
+        }
+    };
+    CommandError::unchanged(exit, error.code(), error.to_string()).remedy(remedy)
 }
 
 #[cfg(test)]

@@ -1,21 +1,21 @@
 //! `highwater webhook`: tests an HTTP sink's receiver, and shows the sink's latest requests.
 
-use axum::http::Method;
+use highwater_control::error::CommandError;
+use highwater_control::server::own_path;
+use highwater_pipeline::capture::{test_failure, test_webhook};
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::delivery::{WebhookCommand, WebhookName};
-use super::replicate::own_path;
 use super::status::safe;
-use crate::error::{CliError, Exit};
 use crate::output::{self, items, plain};
 
-pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     match command {
         WebhookCommand::Test(WebhookName { connector }) => {
-            let attempt = test(&api, connector).await?;
+            let attempt = test_webhook(&api, connector).await?;
             output::result(cli.output, &attempt, &table(std::slice::from_ref(&attempt)))?;
             test_failure(&attempt).map_or(Ok(()), Err)
         }
@@ -32,19 +32,6 @@ pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), CliEr
             Ok(output::result(cli.output, &json!({ "attempts": attempts }), &table(&attempts))?)
         }
     }
-}
-
-/// Has the server send a test request, and returns the attempt.
-pub(super) async fn test(api: &Api, name: &str) -> Result<Value, CliError> {
-    api.call(Method::POST, &own_path(name, "/test"), None).await
-}
-
-pub(super) fn test_failure(attempt: &Value) -> Option<CliError> {
-    attempt["error"].is_string().then(|| {
-        let what = format!("the test request failed: {}", safe(&attempt["error"]));
-        CliError::unchanged(Exit::Failed, "WEBHOOK_TEST_FAILED", what)
-            .remedy("make the receiver accept the request, then run this command again")
-    })
 }
 
 fn table(attempts: &[Value]) -> String {

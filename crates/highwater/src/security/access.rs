@@ -12,13 +12,13 @@ use axum::response::{IntoResponse, Response};
 use highwater_access::{
     Access, Authorization, Certificate, Operation, Principal, Session, SubjectRules,
 };
+use highwater_reports::response::http_error;
 use highwater_worker::{Caller, ON_BEHALF_OF};
 use metrics::{counter, describe_counter};
 use tokio::sync::Semaphore;
 
 use super::roles::{self, RequiredAccess, Target};
 use super::tickets::Tickets;
-use crate::error::http_error;
 
 /// Delay before the response to a failed login. Matches the Kafka listener's default.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use highwater_access::{Access, SubjectRules};
 use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType, Problem};
+use highwater_control::error::CommandError;
 use highwater_net::tls::{ServerTls, TlsFiles};
 
 use super::access::HttpAccess;
 use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;
-use crate::error::CliError;
 
 /// Interval at which the users file and TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -129,7 +129,7 @@ impl HttpSecurity {
     }
 
     /// Loads the TLS files.
-    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenHttpSecurity, CliError> {
+    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenHttpSecurity, CommandError> {
         let load = |files| ListenerTls::load(Listener::Http, files);
         Ok(OpenHttpSecurity {
             settings: self.clone(),

@@ -6,11 +6,11 @@ use std::time::Duration;
 use highwater_access::{Mechanism, SubjectRules};
 use highwater_broker::{BrokerConfig, SaslSettings};
 use highwater_connector::{Config, ConfigKey, Finding, Importance, KeyType, Problem};
+use highwater_control::error::CommandError;
 use highwater_net::tls::TlsFiles;
 
 use super::listener_tls::{self, Listener, ListenerTls};
 use super::user_store::UserStore;
-use crate::error::CliError;
 
 /// Interval at which the TLS files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -165,7 +165,7 @@ impl KafkaSecurity {
     }
 
     /// Loads the TLS files.
-    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenKafkaSecurity, CliError> {
+    pub(crate) fn open(&self, users: &UserStore) -> Result<OpenKafkaSecurity, CommandError> {
         let load = |files| ListenerTls::load(Listener::Kafka, files);
         Ok(OpenKafkaSecurity {
             settings: self.clone(),

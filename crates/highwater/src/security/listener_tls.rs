@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use highwater_access::SubjectRules;
 use highwater_connector::{Config, Finding, Problem, Severity};
+use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientCertificates, ServerTls, TlsError, TlsFiles};
 use metrics::{Unit, describe_gauge, gauge};
-
-use crate::error::CliError;
 
 /// Time before a certificate expires at which the doctor starts to warn, in seconds.
 const EXPIRY_WARNING_SECONDS: i64 = 21 * 24 * 60 * 60;
@@ -127,10 +126,10 @@ pub(crate) struct ListenerTls {
 
 impl ListenerTls {
     /// Loads the certificate, the key and the client CA.
-    pub(crate) fn load(listener: Listener, files: TlsFiles) -> Result<Self, CliError> {
+    pub(crate) fn load(listener: Listener, files: TlsFiles) -> Result<Self, CommandError> {
         let refused = |error: TlsError| {
             let [cert, key, _, ca] = listener.keys();
-            CliError::not_started(error.code(), error.to_string())
+            CommandError::not_started(error.code(), error.to_string())
                 .remedy(format!("correct {cert}, {key} or {ca}"))
         };
         Ok(Self { listener, tls: Arc::new(ServerTls::load(files).map_err(refused)?) })

@@ -4,7 +4,7 @@
 //! requires an administrator. A new route is therefore closed by default.
 
 use axum::http::Method;
-use highwater_access::{Operation, Resource, Session};
+use highwater_access::{Operation, Resource};
 
 /// The access that a request requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,12 +46,6 @@ impl Target {
             Self::Topic(name) => format!("topic {name}"),
         }
     }
-}
-
-/// Returns whether a user may see row keys and values that error messages quote. A grant on one
-/// topic or table is not enough, because a message can quote any table.
-pub(crate) fn sees_row_data(pass: &Session) -> bool {
-    pass.sight().is_none()
 }
 
 /// Wildcard resource name, used when a request names its resource in the body instead of the path.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use highwater_access::{Access, AccessError, UsersFile};
 use highwater_connector::{Finding, Severity};
+use highwater_control::error::CommandError;
 use metrics::{describe_gauge, gauge};
 use tokio::sync::watch;
-
-use crate::error::CliError;
 
 const RELOAD_FAILED: &str = "highwater_users_reload_failed";
 
@@ -30,7 +29,7 @@ pub(crate) struct UserStore {
 
 impl UserStore {
     /// Loads the users file. Without a file, authentication is disabled.
-    pub(crate) fn open(file: Option<&Path>) -> Result<Self, CliError> {
+    pub(crate) fn open(file: Option<&Path>) -> Result<Self, CommandError> {
         let access = match file {
             None => Access::open(),
             Some(path) => Access::of_users(UsersFile::new(path)).map_err(|error| failed(&error))?,
@@ -69,8 +68,8 @@ impl UserStore {
     }
 }
 
-fn failed(error: &AccessError) -> CliError {
-    CliError::not_started(error.code(), error.to_string()).remedy(
+fn failed(error: &AccessError) -> CommandError {
+    CommandError::not_started(error.code(), error.to_string()).remedy(
         "check the file with highwater user list --users-file FILE, or create it with highwater user add",
     )
 }

@@ -6,7 +6,7 @@
 //! second check.
 
 use axum::http::Method;
-use highwater_access::{Operation, Resource, Session, is_internal};
+use highwater_access::{Operation, Resource, Session, is_internal, sees_all_parts};
 use serde_json::{Value, json};
 
 use super::roles::{ANY, segments};
@@ -22,11 +22,6 @@ pub(crate) enum Listing {
     Health,
     Doctor,
     Metrics,
-}
-
-/// Returns true if the user may describe every connector and stream.
-pub(crate) fn sees_all_parts(pass: &Session) -> bool {
-    [Resource::Connector(ANY), Resource::Stream(ANY)].into_iter().all(|it| describes(pass, it))
 }
 
 /// Returns true if the user has `Describe` permission on the resource. Always true for an internal

@@ -15,13 +15,13 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use highwater_control::cluster::time_text;
+use highwater_control::error::{CommandError, Exit};
 use highwater_log::{BackupSummary, CopyError, CopyProgress, Log, LogError, Restored};
+use highwater_reports::response::http_error;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
-
-use crate::error::{CliError, Exit, http_error};
-use crate::kafka::time_text;
 
 /// Error code for a backup or restore request with a forbidden path or client address.
 const NOT_ALLOWED: &str = "BACKUP_NOT_ALLOWED";
@@ -238,9 +238,11 @@ pub(crate) fn restored(done: &Restored) -> Value {
 }
 
 /// Converts a backup or restore error into a command error (rule U3).
-pub(crate) fn failed(error: &CopyError) -> CliError {
+pub(crate) fn failed(error: &CopyError) -> CommandError {
     let code = error.code();
-    CliError::new(exit_of(code), code, error.to_string()).kept(kept(error)).remedy(remedy(error))
+    CommandError::new(exit_of(code), code, error.to_string())
+        .kept(kept(error))
+        .remedy(remedy(error))
 }
 
 pub(crate) fn exit_of(code: &str) -> Exit {

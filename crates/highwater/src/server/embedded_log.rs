@@ -9,6 +9,7 @@ use highwater_access::Access;
 use highwater_broker::{
     AutoCreate, Broker, BrokerConfig, BrokerError, Coordinator, Endpoint, Reach,
 };
+use highwater_control::error::{CommandError, Exit, blocking};
 use highwater_kafka::{Bootstrap, Mechanism, Password, Sasl, Security};
 use highwater_log::{Log, LogConfig, LogError, RealFileSystem};
 
@@ -16,7 +17,6 @@ use super::backup_jobs::BackupJobs;
 use super::http::{Gate, watched};
 use super::readiness::Phase;
 use super::shutdown::Stopping;
-use crate::error::{CliError, Exit, blocking};
 use crate::host::OpenFiles;
 use crate::security::{OpenKafkaSecurity, UserStore};
 use crate::settings::Settings;
@@ -49,7 +49,7 @@ impl EmbeddedLog {
         files: OpenFiles,
         gate: &Gate,
         users: &UserStore,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, CommandError> {
         let log = watched(gate, open_log(settings, gate)).await?;
         gate.measure(log.clone(), settings.data_dir.clone());
         tokio::spawn(settings.disk_quota.follow(log.clone(), settings.data_dir.clone()));
@@ -72,7 +72,7 @@ impl EmbeddedLog {
         users: &UserStore,
         log: &Log,
         coordinator: &Coordinator,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, CommandError> {
         let (log, coordinator) = (log.clone(), coordinator.clone());
         let guard = settings.kafka_security.open(users)?;
         let config = broker_config(settings, &guard, files);
@@ -110,7 +110,7 @@ impl EmbeddedLog {
         BackupJobs::new(self.log.clone(), settings.backup_dir.clone(), archive)
     }
 
-    pub(crate) async fn stop(self, stopping: &mut Stopping) -> Result<(), CliError> {
+    pub(crate) async fn stop(self, stopping: &mut Stopping) -> Result<(), CommandError> {
         stopping.part("the private Kafka listener", self.private.shutdown()).await;
         stopping.part("the Kafka connections", self.broker.shutdown()).await;
         stopping.part("the coordinators", self.coordinator.shutdown()).await;
@@ -128,12 +128,12 @@ impl EmbeddedLog {
     }
 }
 
-async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CliError> {
+async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CommandError> {
     let dir = settings.data_dir.clone();
     // The log contains connector passwords, so only the owner may access a new folder.
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir);
     made.map_err(|error| {
-        CliError::not_started("DATA_DIR", format!("{}: {error}", dir.display()))
+        CommandError::not_started("DATA_DIR", format!("{}: {error}", dir.display()))
             .remedy("create the folder, or choose another one with --data-dir")
     })?;
     let total_max_bytes = settings.disk_quota.bytes(&dir)?;
@@ -154,8 +154,8 @@ async fn open_log(settings: &Settings, gate: &Gate) -> Result<Log, CliError> {
         .map_err(|error| log_failure(&error))
 }
 
-fn log_failure(error: &LogError) -> CliError {
-    CliError::new(Exit::Failed, error.code(), error.to_string())
+fn log_failure(error: &LogError) -> CommandError {
+    CommandError::new(Exit::Failed, error.code(), error.to_string())
 }
 
 fn broker_config(settings: &Settings, guard: &OpenKafkaSecurity, files: OpenFiles) -> BrokerConfig {
@@ -174,6 +174,6 @@ fn broker_config(settings: &Settings, guard: &OpenKafkaSecurity, files: OpenFile
     config
 }
 
-fn broker_failure(listener: &str, error: &BrokerError) -> CliError {
-    CliError::not_started(error.code(), format!("{listener}: {error}"))
+fn broker_failure(listener: &str, error: &BrokerError) -> CommandError {
+    CommandError::not_started(error.code(), format!("{listener}: {error}"))
 }

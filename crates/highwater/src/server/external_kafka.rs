@@ -3,18 +3,21 @@
 use std::time::Duration;
 
 use highwater_connector::{Finding, Severity};
+use highwater_control::cluster;
+use highwater_control::error::CommandError;
 use highwater_kafka::{Bootstrap, KafkaError};
 
 use super::readiness::Readiness;
-use crate::error::CliError;
-use crate::kafka;
 
 /// Delay between connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Waits indefinitely until the cluster responds. Fails on an error that retrying cannot fix, such
 /// as an outdated broker or a rejected login.
-pub(crate) async fn reach(bootstrap: &Bootstrap, readiness: &Readiness) -> Result<(), CliError> {
+pub(crate) async fn reach(
+    bootstrap: &Bootstrap,
+    readiness: &Readiness,
+) -> Result<(), CommandError> {
     loop {
         match ask(bootstrap).await {
             Ok(()) => return Ok(()),
@@ -23,7 +26,7 @@ pub(crate) async fn reach(bootstrap: &Bootstrap, readiness: &Readiness) -> Resul
                 readiness.wait_for(error.to_string());
                 tokio::time::sleep(PAUSE).await;
             }
-            Err(error) => return Err(kafka::failure(&error).kept("nothing was started")),
+            Err(error) => return Err(cluster::failure(&error).kept("nothing was started")),
         }
     }
 }
@@ -36,18 +39,18 @@ fn passes(error: &KafkaError) -> bool {
             | KafkaError::Unsupported { .. }
             | KafkaError::Malformed { .. }
     );
-    !wrong && !kafka::is_denied(error)
+    !wrong && !cluster::is_denied(error)
 }
 
 async fn ask(bootstrap: &Bootstrap) -> Result<(), KafkaError> {
-    kafka::Cluster::new(bootstrap).admin.check_release().await
+    cluster::Cluster::new(bootstrap).admin.check_release().await
 }
 
 /// Returns an error finding if the cluster is unavailable.
 pub(crate) async fn examine(bootstrap: &Bootstrap) -> Option<Finding> {
     let error = ask(bootstrap).await.err()?;
-    let failure = kafka::failure(&error);
-    let code = kafka::code(&error);
+    let failure = cluster::failure(&error);
+    let code = cluster::code(&error);
     let reason = "capture and streams are stalled until the cluster is available; the sources retain unread \
          changes";
     let finding = Finding::new(Severity::Error, code, failure.what, reason, failure.remedy);
@@ -68,7 +71,7 @@ mod tests {
             password: Password::from("s3cret"),
         };
         let security = Security { tls: Some(Tls::default()), sasl: Some(sasl) };
-        let described = kafka::described(&Bootstrap::new("a:1,b:1").with(security));
+        let described = cluster::described(&Bootstrap::new("a:1,b:1").with(security));
         assert_eq!(described, "Kafka at a:1,b:1, over TLS, as user app with SCRAM-SHA-512");
     }
 

@@ -5,49 +5,44 @@
 
 mod backup_jobs;
 mod banner;
-mod command_host;
-mod console;
 mod doctor;
 mod embedded_log;
 mod external_kafka;
-mod full_log;
 mod http;
-mod overview;
+mod operations;
 pub(crate) mod plugins;
 mod readiness;
-mod row_history;
 mod shutdown;
-pub(crate) mod sink_target;
 pub(crate) mod telemetry;
-mod topics;
 
 pub(crate) use backup_jobs::{backed_up, exit_of, failed, restored};
-pub(crate) use command_host::{CommandHost, Extensions};
 pub(crate) use doctor::report;
-pub(crate) use plugins::Plugins;
+pub(crate) use plugins::Registry;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_access::{Principal, Session};
+use highwater_control::cluster;
+use highwater_control::error::{CommandError, Exit, blocking};
 use highwater_kafka::{Bootstrap, KafkaError};
+use highwater_reports::full_log;
 use highwater_streams::{Streams, StreamsConfig};
 use highwater_worker::{Worker, WorkerError};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 
-use crate::error::{CliError, Exit, blocking};
 use crate::host::OpenFiles;
-use crate::security::sessions::Sessions;
+use crate::output;
 use crate::settings::{self, ServerFlags, Settings, worker_config};
-use crate::{kafka, output};
 use backup_jobs::BackupJobs;
 use banner::{BannerInfo, LogLocation};
 use doctor::{CheckedLog, Doctor, folders};
 use embedded_log::EmbeddedLog;
 use http::{ConsoleSetup, Gate, listener, watched};
+use operations::Operations;
 use readiness::Phase;
 use shutdown::{StopSignals, Stopping};
 use telemetry::log_levels::LogLevels;
@@ -64,7 +59,7 @@ const HTTP_FILES: u64 = 10;
 /// Limits stream connections to the process's open-file limit divided by this number.
 const STREAM_FILES: u64 = 4;
 
-pub(crate) async fn run(flags: &ServerFlags, extensions: Extensions) -> Result<(), CliError> {
+pub(crate) async fn run(flags: &ServerFlags, registry: &Registry) -> Result<(), CommandError> {
     let settings = settings::load(flags)?;
     if flags.check {
         let users = settings.users()?;
@@ -74,12 +69,13 @@ pub(crate) async fn run(flags: &ServerFlags, extensions: Extensions) -> Result<(
             None => drop(settings.kafka_security.open(&users)?),
         }
         output::line(&settings.text())?;
-        for warning in blocking(move || folders::check(&settings, extensions.plugins)).await? {
+        let registry = registry.clone();
+        for warning in blocking(move || folders::check(&settings, &registry)).await? {
             output::note(&warning);
         }
         return Ok(());
     }
-    serve(&settings, extensions, async |places| {
+    serve(&settings, registry, async |places| {
         // The server continues even if its output is closed.
         let _ = output::line(&banner::text(places));
         std::future::pending().await
@@ -90,23 +86,23 @@ pub(crate) async fn run(flags: &ServerFlags, extensions: Extensions) -> Result<(
 /// Runs a server until a signal arrives or `foreground` ends. `foreground` receives the server's URL.
 pub(crate) async fn run_with(
     flags: &ServerFlags,
-    extensions: Extensions,
-    foreground: impl AsyncFnOnce(String) -> Result<(), CliError>,
-) -> Result<(), CliError> {
-    serve(&settings::load(flags)?, extensions, async |places| foreground(places.url()).await).await
+    registry: &Registry,
+    foreground: impl AsyncFnOnce(String) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    serve(&settings::load(flags)?, registry, async |places| foreground(places.url()).await).await
 }
 
 async fn serve(
     settings: &Settings,
-    extensions: Extensions,
-    foreground: impl AsyncFnOnce(&BannerInfo) -> Result<(), CliError>,
-) -> Result<(), CliError> {
+    registry: &Registry,
+    foreground: impl AsyncFnOnce(&BannerInfo) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
     let log_levels = logging::start(settings)?;
     let files = OpenFiles::claim();
     // Install the handlers before announcing readiness, because a stop signal may follow at once.
     let mut asked = StopSignals::catch()?;
     let server = tokio::select! {
-        server = Server::start(settings, extensions, log_levels, files) => server?,
+        server = Server::start(settings, registry, log_levels, files) => server?,
         () = asked.next() => {
             output::note("stopped during startup; the next start resumes from the same state");
             return Ok(());
@@ -146,12 +142,12 @@ struct Server {
 impl Server {
     async fn start(
         settings: &Settings,
-        Extensions { plugins, routes }: Extensions,
+        registry: &Registry,
         log_levels: Arc<LogLevels>,
         files: OpenFiles,
-    ) -> Result<Self, CliError> {
+    ) -> Result<Self, CommandError> {
         let metrics = gauges::record()
-            .map_err(|error| CliError::new(Exit::Failed, "METRICS", error.to_string()))?;
+            .map_err(|error| CommandError::new(Exit::Failed, "METRICS", error.to_string()))?;
         let users = settings.users()?;
         let guard = settings.http_security.open(&users)?;
         let listener = listen_http(settings.http_listen).await?;
@@ -159,8 +155,13 @@ impl Server {
         // Start HTTP first, so that requests during startup receive a progress report.
         let gate = Arc::new(Gate::new());
         let allowed = settings.allowed.clone();
-        let router =
-            http::router(Arc::clone(&gate), metrics, allowed, guard.access(), console(settings));
+        let router = http::router(
+            Arc::clone(&gate),
+            metrics,
+            allowed,
+            guard.access(),
+            console(settings, registry),
+        );
         let (stop_http, stopping) = watch::channel(false);
         let connections =
             files.connections("http.max_connections", settings.http_max_connections, HTTP_FILES);
@@ -183,7 +184,7 @@ impl Server {
         };
         gate.readiness.enter(Phase::Worker);
         let worker =
-            watched(&gate, start_worker(settings, plugins, log_levels, &bootstrap, http_address))
+            watched(&gate, start_worker(settings, registry, log_levels, &bootstrap, http_address))
                 .await?;
         gate.measure_tasks(worker.clone());
         gate.readiness.enter(Phase::Streams);
@@ -192,11 +193,18 @@ impl Server {
         if let Some(log) = &log {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
         }
-        let reports =
-            overview::router(worker.clone(), streams.clone(), embedded.as_ref(), &bootstrap)
-                .merge(topics::router(&bootstrap, worker.clone()))
-                .merge(row_history::router(&bootstrap, worker.clone()))
-                .merge(sink_target::router(&bootstrap, worker.clone()));
+        let sampled = embedded.as_ref().map(|own| {
+            highwater_reports::EmbeddedLog::new(own.log.clone(), own.coordinator.clone())
+        });
+        let reports = highwater_reports::router(
+            &worker,
+            &streams,
+            sampled.as_ref(),
+            &bootstrap,
+            &registry.kinds,
+        );
+        let operations =
+            Operations::new(settings, http_address, router, registry, &worker, &bootstrap);
         let checked = match &embedded {
             Some(embedded) => CheckedLog::Embedded {
                 log: embedded.log.clone(),
@@ -219,8 +227,7 @@ impl Server {
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));
         let ours = backups.as_ref().map_or_else(axum::Router::new, BackupJobs::router);
         let ours = ours.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
-        let host = CommandHost::new(settings, http_address, router, plugins, worker.clone());
-        let ours = ours.merge(routes(host));
+        let ours = ours.merge(operations.router());
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
         gate.open(ours.merge(reports).merge(streams.router()).merge(connect));
         Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })
@@ -234,7 +241,7 @@ impl Server {
                 found: banner::found(embedded.log.opening()),
             },
             None => LogLocation::Cluster(
-                settings.apache.as_ref().map_or_else(String::new, kafka::described),
+                settings.apache.as_ref().map_or_else(String::new, cluster::described),
             ),
         };
         BannerInfo {
@@ -246,7 +253,7 @@ impl Server {
         }
     }
 
-    async fn stop(self, within: Duration) -> Result<(), CliError> {
+    async fn stop(self, within: Duration) -> Result<(), CommandError> {
         self.gate.readiness.enter(Phase::Stopping);
         let mut stopping = Stopping::within(within);
         if let Some(backups) = &self.backups {
@@ -264,9 +271,11 @@ impl Server {
     }
 }
 
-fn console(settings: &Settings) -> Option<ConsoleSetup> {
-    let sessions = Sessions::new().filter(|_| settings.http_security.has_console)?;
-    Some(ConsoleSetup { sessions, is_secure: settings.http_security.is_secure() })
+fn console(settings: &Settings, registry: &Registry) -> Option<ConsoleSetup> {
+    let security = &settings.http_security;
+    security
+        .has_console
+        .then(|| ConsoleSetup { kinds: registry.kinds.clone(), is_secure: security.is_secure() })
 }
 
 /// Returns the route that tells commands the Kafka bootstrap address.
@@ -289,9 +298,9 @@ async fn end_http(mut http: JoinHandle<()>) {
     }
 }
 
-async fn listen_http(address: SocketAddr) -> Result<TcpListener, CliError> {
+async fn listen_http(address: SocketAddr) -> Result<TcpListener, CommandError> {
     TcpListener::bind(address).await.map_err(|error| {
-        CliError::not_started(HTTP_ADDRESS, format!("--http-listen {address}: {error}")).remedy(
+        CommandError::not_started(HTTP_ADDRESS, format!("--http-listen {address}: {error}")).remedy(
             "stop the process that uses the address, or choose another address with --http-listen",
         )
     })
@@ -299,28 +308,28 @@ async fn listen_http(address: SocketAddr) -> Result<TcpListener, CliError> {
 
 async fn start_worker(
     settings: &Settings,
-    plugins: Plugins,
+    registry: &Registry,
     log_levels: Arc<LogLevels>,
     bootstrap: &Bootstrap,
     http: SocketAddr,
-) -> Result<Worker, CliError> {
+) -> Result<Worker, CommandError> {
     let mut config = worker_config(settings, bootstrap, http);
     config.loggers = log_levels;
     if settings.apache.is_some() {
         settings.sharing.check_files()?;
     }
-    let started = Worker::start(config, plugins::configured(plugins, settings, bootstrap)).await;
+    let started = Worker::start(config, registry.connectors(settings, bootstrap)).await;
     started.map_err(|error| match &error {
         WorkerError::Log { source, .. } => lasting(source)
-            .unwrap_or_else(|| CliError::new(Exit::Failed, "WORKER_START", error.to_string())),
+            .unwrap_or_else(|| CommandError::new(Exit::Failed, "WORKER_START", error.to_string())),
         WorkerError::GroupTaken { group, .. } => group_taken(group, &error),
     })
 }
 
 /// Returns the startup error for a worker group ID that Kafka Connect workers already use. Sharing
 /// the group would make both products run the same connectors.
-fn group_taken(group: &str, error: &WorkerError) -> CliError {
-    CliError::new(Exit::Refused, "WORKER_GROUP_TAKEN", error.to_string())
+fn group_taken(group: &str, error: &WorkerError) -> CommandError {
+    CommandError::new(Exit::Refused, "WORKER_GROUP_TAKEN", error.to_string())
         .kept("everything: no connector was started and none was changed")
         .remedy(format!(
             "stop all Kafka Connect workers whose group.id is {group} and start the server again, or set \
@@ -330,16 +339,16 @@ fn group_taken(group: &str, error: &WorkerError) -> CliError {
 
 /// Converts a Kafka authentication or authorization failure into an error with its own code.
 /// Returns `None` for other errors.
-fn lasting(error: &KafkaError) -> Option<CliError> {
-    let denied = matches!(error, KafkaError::Authentication { .. }) || kafka::is_denied(error);
-    denied.then(|| kafka::failure(error))
+fn lasting(error: &KafkaError) -> Option<CommandError> {
+    let denied = matches!(error, KafkaError::Authentication { .. }) || cluster::is_denied(error);
+    denied.then(|| cluster::failure(error))
 }
 
 async fn start_streams(
     settings: &Settings,
     bootstrap: &Bootstrap,
     worker: Worker,
-) -> Result<Streams, CliError> {
+) -> Result<Streams, CommandError> {
     let mut config = StreamsConfig::new(bootstrap);
     let sources = worker.clone();
     config.old_values_of = Arc::new(move |topic| {
@@ -361,7 +370,7 @@ async fn start_streams(
     config.has_tls = settings.http_security.is_secure();
     Streams::start(config)
         .await
-        .map_err(|error| CliError::new(Exit::Failed, "STREAMS_START", error.to_string()))
+        .map_err(|error| CommandError::new(Exit::Failed, "STREAMS_START", error.to_string()))
 }
 
 /// Passes the authenticated user's name to the worker, which records it in the history of offset

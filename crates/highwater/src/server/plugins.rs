@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use highwater_connector::AllowedPaths;
+use highwater_control::host::Host;
+use highwater_control::kind::{Kinds, TargetKind};
 use highwater_file::{FileSinkConnector, FileSourceConnector};
 use highwater_http_sink::HttpSink;
-use highwater_iceberg::{Allowed, IcebergSink};
+use highwater_iceberg::IcebergKind;
 use highwater_kafka::Bootstrap;
 use highwater_mysql::MySqlConnector;
 use highwater_oracle::OracleConnector;
 use highwater_oracle_driver::Driver;
 use highwater_postgres::PostgresConnector;
 use highwater_servicenow::{Instances, ServiceNowSink, ServiceNowSource};
-use highwater_sql_sink::SqlSinkConnector;
+use highwater_sql_sink::{SqlKind, SqlSinkConnector};
 use highwater_sqlserver::SqlServerConnector;
 use highwater_worker::Plugin;
-use tokio::runtime::Handle;
 
-use crate::kafka::Cluster;
 use crate::settings::Settings;
 
 /// A function that returns a server's connectors, given the folders that they may access.
@@ -41,24 +41,51 @@ pub fn plugins(allowed: AllowedPaths) -> Vec<Plugin> {
     ]
 }
 
-/// Returns the connectors from `plugins`, plus the HTTP and Iceberg sinks. Those are added here because
-/// they need `worker.allowed_urls`, which a [`Plugins`] function does not receive.
-pub(crate) fn configured(plugins: Plugins, settings: &Settings, log: &Bootstrap) -> Vec<Plugin> {
-    let mut all = plugins(settings.allowed_paths());
-    all.push(Plugin::Sink(Arc::new(HttpSink::new(settings.allowed_urls.clone()))));
-    let urls = settings.allowed_urls.clone();
-    let log = log.clone();
-    let cluster_id = move || {
-        let id = Handle::current().block_on(Cluster::new(&log).admin.cluster_id());
-        id.map_err(|error| format!("the cluster's id cannot be read: {error}"))
-    };
-    let mut iceberg =
-        IcebergSink::new(Allowed::new(settings.allowed_paths(), move |url| urls.check(url)))
-            .with_cluster(cluster_id);
-    // A server on Apache Kafka has no data folder.
-    if settings.apache.is_none() {
-        iceberg = iceberg.with_cache(settings.data_dir.clone());
+/// The connectors of a program, and the kinds of source and destination that its pipelines can have.
+#[derive(Clone)]
+pub struct Registry {
+    plugins: Plugins,
+    pub(crate) kinds: Kinds,
+}
+
+impl Registry {
+    /// Registers `plugins` and the built-in destinations.
+    pub fn new(plugins: Plugins) -> Self {
+        let mut kinds = Kinds::default();
+        for plugin in plugins(AllowedPaths::new("", Vec::new())) {
+            if let Plugin::Source(source) = plugin {
+                kinds.add_source(source);
+            }
+        }
+        Self { plugins, kinds }
+            .with_destination(SqlKind::default())
+            .with_destination(IcebergKind::default())
     }
-    all.push(Plugin::Sink(Arc::new(iceberg)));
-    all
+
+    /// Adds a destination: its sink, its URLs in the commands, and its form in the console.
+    #[must_use]
+    pub fn with_destination(mut self, kind: impl TargetKind + 'static) -> Self {
+        self.kinds.add_target(kind);
+        self
+    }
+
+    /// Returns a server's connectors. The HTTP sink is added here because it needs
+    /// `worker.allowed_urls`, which a [`Plugins`] function does not receive.
+    pub(crate) fn connectors(&self, settings: &Settings, log: &Bootstrap) -> Vec<Plugin> {
+        let mut all = (self.plugins)(settings.allowed_paths());
+        all.push(Plugin::Sink(Arc::new(HttpSink::new(settings.allowed_urls.clone()))));
+        let host = host(settings, log);
+        all.extend(self.kinds.targets().filter_map(|kind| kind.connector(&host)).map(Plugin::Sink));
+        all
+    }
+}
+
+/// Describes a server to its destinations.
+pub(super) fn host(settings: &Settings, log: &Bootstrap) -> Host {
+    let allowed = settings.allowed_urls.clone();
+    let check_url = move |url: &str| allowed.check(&url.parse().map_err(|_| "is not a valid URL")?);
+    let mut host = Host::new(settings.allowed_paths(), Arc::new(check_url), log.clone());
+    // A server on Apache Kafka has no data folder.
+    host.cache = settings.apache.is_none().then(|| settings.data_dir.clone());
+    host
 }

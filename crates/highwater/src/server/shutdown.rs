@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use highwater_control::error::{CommandError, Exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout_at};
-
-use crate::error::{CliError, Exit};
 
 /// Handlers for the signals that stop a server: SIGTERM and SIGINT.
 pub(crate) struct StopSignals {
@@ -67,7 +66,7 @@ impl Stopping {
     ///
     /// # Errors
     /// Fails if any component did not stop in time, and names those components.
-    pub(crate) fn done(self) -> Result<(), CliError> {
+    pub(crate) fn done(self) -> Result<(), CommandError> {
         if self.late.is_empty() {
             return Ok(());
         }
@@ -76,7 +75,7 @@ impl Stopping {
             self.bound,
             self.late.join(", ")
         );
-        Err(CliError::new(Exit::Failed, "SHUTDOWN_INCOMPLETE", what)
+        Err(CommandError::new(Exit::Failed, "SHUTDOWN_INCOMPLETE", what)
             .kept("all acknowledged records are on disk; sources deliver the changes after their stored \
                  offsets again")
             .remedy("start the server again: highwater server; if shutdown hangs again, raise \
@@ -85,8 +84,8 @@ impl Stopping {
 }
 
 /// Returns the error for a shutdown that a second signal interrupted.
-pub(crate) fn at_once() -> CliError {
-    CliError::new(Exit::Failed, "SHUTDOWN_AT_ONCE", "a second signal interrupted the shutdown")
+pub(crate) fn at_once() -> CommandError {
+    CommandError::new(Exit::Failed, "SHUTDOWN_AT_ONCE", "a second signal interrupted the shutdown")
         .kept("all acknowledged records are on disk")
         .remedy("start the server again: highwater server; it recovers the log at startup")
 }

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use highwater_connector::{Config, ConfigKey, Importance, KeyType, Problem};
+use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
 use highwater_worker::{Sharing, WorkerConfig};
 
-use crate::error::CliError;
 use crate::security::{FORWARD_USERS, origin_check};
 
 const URL: &str = "worker.advertised_url";
@@ -143,9 +143,9 @@ impl DistributedSettings {
     }
 
     /// Checks that the TLS files for forwarding requests can be loaded.
-    pub(crate) fn check_files(&self) -> Result<(), CliError> {
+    pub(crate) fn check_files(&self) -> Result<(), CommandError> {
         let refused = |why| {
-            CliError::not_started("WORKER_TLS_FILE", why)
+            CommandError::not_started("WORKER_TLS_FILE", why)
                 .remedy(format!("correct {CA}, {CERT} or {KEY}"))
         };
         // The default uses the system's trust store, so there is no file to check.

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use highwater_control::host::Permission;
 
 /// Flags of `highwater server`. Each overrides the configuration file.
 #[derive(Debug, Args, Default)]
@@ -80,15 +81,7 @@ pub(crate) struct ServerFlags {
     #[arg(long)]
     pub(crate) check: bool,
     #[arg(skip)]
-    pub(crate) also_allowed: Vec<AllowedEntry>,
-}
-
-/// An entry that a foreground server adds to an allow-list, because its own command line needs it.
-#[derive(Clone, Debug)]
-pub(crate) struct AllowedEntry {
-    /// The list's setting, such as `worker.allowed_urls`.
-    pub(crate) key: &'static str,
-    pub(crate) value: String,
+    pub(crate) also_allowed: Vec<Permission>,
 }
 
 /// Parses and resolves `HOST:PORT`. If the host name has several addresses, prefers IPv4, because

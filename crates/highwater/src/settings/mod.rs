@@ -10,8 +10,7 @@ mod target_login;
 mod toml_file;
 mod worker;
 
-pub(crate) use flags::{AllowedEntry, LogFormat, ServerFlags, socket_address};
-pub(crate) use worker::ALLOWED_ENV;
+pub(crate) use flags::{LogFormat, ServerFlags, socket_address};
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,16 +21,18 @@ use highwater_broker::CoordinatorConfig;
 use highwater_connector::{
     AllowedPaths, Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files,
 };
+use highwater_control::cluster;
+use highwater_control::error::CommandError;
+use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls};
 use highwater_kafka::Bootstrap;
 use highwater_log::{ArchiveConfig, CompactionConfig};
 use highwater_worker::{ExactlyOnceSupport, WorkerConfig};
 
-use crate::error::CliError;
 use crate::host::DiskQuota;
-use crate::security::origin_check::Allowed;
-use crate::security::{HttpSecurity, KafkaSecurity, UserStore, http, origin_check};
-use crate::{kafka, output};
+use crate::output;
+use crate::security::origin_check::{self, Allowed};
+use crate::security::{HttpSecurity, KafkaSecurity, UserStore, http};
 use distributed::DistributedSettings;
 use worker::WorkerSettings;
 
@@ -82,7 +83,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Opens the user store that all listeners share.
-    pub(crate) fn users(&self) -> Result<UserStore, CliError> {
+    pub(crate) fn users(&self) -> Result<UserStore, CommandError> {
         UserStore::open(self.kafka_security.users_file.as_deref())
     }
 
@@ -111,7 +112,7 @@ impl Settings {
             None => String::new(),
         };
         let log = match &self.apache {
-            Some(cluster) => vec![("log", kafka::described(cluster))],
+            Some(cluster) => vec![("log", cluster::described(cluster))],
             None => vec![
                 ("data folder", self.data_dir.display().to_string()),
                 (
@@ -178,8 +179,6 @@ const HTTP_CONNECTIONS: &str = "Maximum number of HTTP connections, excluding We
 const STREAM_CONNECTIONS: &str =
     "Maximum number of data stream connections, capped at a quarter of the open file limit.";
 const PRODUCER_EXPIRATION: &str = "How long a partition retains the state of an idle producer to deduplicate its retries, in milliseconds. A producer with an open transaction never expires. Kafka's producer.id.expiration.ms.";
-/// Key that lists the folders inside which connectors may open files (rule A4).
-pub(crate) const ALLOWED_PATHS: &str = "worker.allowed_paths";
 const ALLOWED_PATHS_TEXT: &str = "Folders that file connectors and Iceberg sinks may read and write, and that references such as ${file:PATH:KEY} may point into, after symbolic links are resolved. Anyone who can create connectors gets the server user's access to these folders, so never list a folder that contains the server's data, configuration or keys. Empty: connectors cannot open any file.";
 const ALLOWED_URLS_TEXT: &str = "URLs that HTTP sinks may post to, such as https://app.example.com/hooks, and the catalogs and S3 servers that Iceberg sinks may contact. An entry allows the URLs with its scheme, host and port whose path begins with its path segments. Anyone who can create connectors can send requests to them from this server. Empty: none.";
 const MILLIS: KeyType = KeyType::Int { min: 1, max: i64::MAX };
@@ -356,27 +355,33 @@ fn allowed_paths(config: &Config) -> Result<Vec<PathBuf>, Problem> {
 }
 
 /// Reads the configuration file, if one is given, and applies the flags on top of it.
-pub(crate) fn load(flags: &ServerFlags) -> Result<Settings, CliError> {
+pub(crate) fn load(flags: &ServerFlags) -> Result<Settings, CommandError> {
     let Some(path) = &flags.config else { return settings(flags, Values::new(), "the flags") };
     let text = std::fs::File::open(files::expand_home(path)).and_then(files::read_text);
     let text = text.map_err(|error| {
-        CliError::usage(format!("{} cannot be read: {error}", path.display()))
+        CommandError::usage(format!("{} cannot be read: {error}", path.display()))
             .remedy("pass a text file with --config, or omit the flag: every setting has a default")
     })?;
     settings(flags, read(&text, path)?, &path.display().to_string())
 }
 
-fn read(text: &str, path: &Path) -> Result<Values, CliError> {
+fn read(text: &str, path: &Path) -> Result<Values, CommandError> {
     toml_file::read(text).map_err(|cause| invalid(&format!("{}: {cause}", path.display())))
 }
 
-fn add_allowed(values: &mut Values, entries: &[AllowedEntry]) -> Result<(), CliError> {
-    for AllowedEntry { key, value } in entries {
+fn add_allowed(values: &mut Values, entries: &[Permission]) -> Result<(), CommandError> {
+    for entry in entries {
+        let (key, value) = &match entry {
+            Permission::Folder(folder) => (ALLOWED_PATHS, folder.to_string_lossy().into_owned()),
+            Permission::Url(url) => (ALLOWED_URLS, url.clone()),
+            Permission::Variable(name) => (ALLOWED_ENV, (*name).to_owned()),
+            _ => continue,
+        };
         // The part before the comma would be allowed instead.
         if value.contains(',') {
             let what = format!("the target cannot be added to {key}, because it contains a comma");
             return Err(
-                CliError::usage(what).remedy("choose a path without one; in a URL, write %2C")
+                CommandError::usage(what).remedy("choose a path without one; in a URL, write %2C")
             );
         }
         let list = values.entry((*key).to_owned()).or_default();
@@ -385,7 +390,11 @@ fn add_allowed(values: &mut Values, entries: &[AllowedEntry]) -> Result<(), CliE
     Ok(())
 }
 
-fn settings(flags: &ServerFlags, mut values: Values, place: &str) -> Result<Settings, CliError> {
+fn settings(
+    flags: &ServerFlags,
+    mut values: Values,
+    place: &str,
+) -> Result<Settings, CommandError> {
     let definition = definition();
     // Some keys are rejected with a cluster and others without one. A default that the file spells
     // out requests nothing, so it counts as an absent key.
@@ -496,7 +505,7 @@ fn worker_group(config: &Config) -> Result<String, Problem> {
 
 /// Returns the external Kafka cluster, if one is configured. Rejects embedded-log keys with a
 /// cluster, and cluster keys without one.
-fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CliError> {
+fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CommandError> {
     let given = |key: &str| values.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
     let Some(addresses) = given("kafka.bootstrap") else {
         let of_cluster = values.keys().find(|key| distributed::is_of_cluster(key));
@@ -523,7 +532,7 @@ fn apache(values: &Values, place: &str) -> Result<Option<Bootstrap>, CliError> {
         .remedy("remove these keys, or remove --kafka"));
     }
     let config = given("kafka.config").map(Path::new);
-    kafka::bootstrap("--kafka", addresses, config)
+    cluster::bootstrap("--kafka", addresses, config)
         .map(Some)
         .map_err(|failure| failure.kept("nothing was started"))
 }
@@ -573,7 +582,7 @@ fn disk_quota(config: &Config) -> Result<DiskQuota, Problem> {
 }
 
 /// Rejects the same address for both listeners.
-fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), CliError> {
+fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), CommandError> {
     if kafka.port() != 0 && kafka == http {
         return Err(invalid(&format!("--kafka-listen and --http-listen are both {kafka}"))
             .remedy("use a different port for one of them"));
@@ -581,12 +590,12 @@ fn check_ports(kafka: SocketAddr, http: SocketAddr) -> Result<(), CliError> {
     Ok(())
 }
 
-fn refused(place: &str, problems: &[Problem]) -> CliError {
-    invalid(&format!("{place}: {}", crate::error::listed(problems)))
+fn refused(place: &str, problems: &[Problem]) -> CommandError {
+    invalid(&format!("{place}: {}", highwater_control::error::listed(problems)))
 }
 
-fn invalid(what: &str) -> CliError {
-    CliError::new(crate::error::Exit::Usage, "SETTINGS_INVALID", what)
+fn invalid(what: &str) -> CommandError {
+    CommandError::new(highwater_control::error::Exit::Usage, "SETTINGS_INVALID", what)
         .kept("nothing was started")
         .remedy("correct the setting (docs/reference/configuration.md lists every key), then validate it with `highwater server --check`")
 }
@@ -598,7 +607,7 @@ fn check_listener(
     address: SocketAddr,
     advertise: Option<&str>,
     allowed: bool,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     if address.ip().is_loopback() {
         return Ok(());
     }
@@ -648,17 +657,17 @@ pub(crate) fn worker_config(
 }
 
 /// Returns the users file that a configuration file names.
-pub(crate) fn users_file(config: &Path) -> Result<Option<PathBuf>, CliError> {
+pub(crate) fn users_file(config: &Path) -> Result<Option<PathBuf>, CommandError> {
     let flags = ServerFlags { config: Some(config.to_owned()), ..ServerFlags::default() };
     Ok(load(&flags)?.kafka_security.users_file)
 }
 
-fn advertised_host(text: &str) -> Result<String, CliError> {
+fn advertised_host(text: &str) -> Result<String, CommandError> {
     origin_check::host_name(text)
         .ok_or_else(|| invalid(&format!("--http-advertise {text} is not HOST[:PORT]")))
 }
 
-fn host_and_port(text: &str) -> Result<(String, u16), CliError> {
+fn host_and_port(text: &str) -> Result<(String, u16), CommandError> {
     let port = text.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
     origin_check::host_name(text)
         .filter(|host| !host.is_empty())

@@ -1,6 +1,6 @@
 use super::*;
 
-fn with(flags: ServerFlags, file: &str) -> Result<Settings, CliError> {
+fn with(flags: ServerFlags, file: &str) -> Result<Settings, CommandError> {
     settings(&flags, read(file, Path::new("test.toml"))?, "test.toml")
 }
 

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use highwater_connector::{AllowedPaths, Config, ConfigKey, Importance, KeyType, Problem};
+use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS};
 use highwater_worker::{
     ConverterSetting, DefaultConverters, Role, SecretProviders, TopicTracking, WorkerConfig,
 };
 
-use super::{ALLOWED_PATHS, backup};
+use super::backup;
 
 const REQUEST_TIMEOUT: &str = "Timeout of a connector REST request, in milliseconds. After the timeout, the response is REQUEST_NOT_DONE and the operation continues in the background.";
 const HEALTH_TIMEOUT: &str = "Timeout of the worker's health check, in milliseconds. The check verifies that a connector change could start and that the log responds. After the timeout, GET /health returns 500.";
-pub(crate) const ALLOWED_ENV: &str = "worker.allowed_env";
 const ALLOWED_ENV_TEXT: &str = "Server environment variables that connector configurations may reference as ${env:NAME}. Anyone who can create connectors can read them. Empty: none. Flag --allow-env.";
 const CREATION: &str = "Whether a source connector's missing topics are created according to its topic.creation keys. If false, the connector stops with TOPIC_MISSING. A trail and its schema topic are always created. Kafka Connect's topic.creation.enable.";
 const CONNECTORS_DIR: &str = "worker.connectors_dir";

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{UrlForm, UrlSettings, name_pattern, wildcard_pattern};
+use highwater_connector::{
+    FindingCause, SourceKind, UrlForm, UrlSettings, name_pattern, wildcard_pattern,
+};
 use highwater_database::{ConnectionSettings, DatabaseUrl};
 
 /// The configuration key that lists the captured databases. Its first item corresponds to the
@@ -12,7 +14,29 @@ const DATABASES: &str = "database.include.list";
 /// The URL syntax of this source.
 pub(crate) struct Url;
 
+impl SourceKind for Url {
+    fn product(&self) -> &'static str {
+        "MySQL"
+    }
+
+    fn is_queryable(&self) -> bool {
+        true
+    }
+
+    fn cause_of(&self, code: &str) -> Option<FindingCause> {
+        match code {
+            "MYSQL_LOGIN_REFUSED" => Some(FindingCause::LoginRefused),
+            "MYSQL_TABLE_MISSING" => Some(FindingCause::TableUnusable),
+            _ => None,
+        }
+    }
+}
+
 impl UrlForm for Url {
+    fn kind(&self) -> &dyn SourceKind {
+        self
+    }
+
     fn schemes(&self) -> &'static [&'static str] {
         &["mysql", "mariadb"]
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+use highwater_connector::{SourceKind, UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::DatabaseUrl;
 
 const PASSWORD_VARIABLE: &str = "ORACLE_PASSWORD";
@@ -23,7 +23,21 @@ const ANY_PART: &str = r"[^.]*\.";
 /// The URL syntax of this source.
 pub(crate) struct Url;
 
+impl SourceKind for Url {
+    fn product(&self) -> &'static str {
+        "Oracle"
+    }
+
+    fn unconfirmed_columns(&self) -> Option<&'static str> {
+        Some("ALL_TAB_COLUMNS")
+    }
+}
+
 impl UrlForm for Url {
+    fn kind(&self) -> &dyn SourceKind {
+        self
+    }
+
     fn schemes(&self) -> &'static [&'static str] {
         &["oracle"]
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+use highwater_connector::{FindingCause, SourceKind, UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::{ConnectionSettings, DatabaseUrl};
 
 const DATABASE: &str = "database.dbname";
@@ -10,7 +10,35 @@ const DATABASE: &str = "database.dbname";
 /// The parser for `postgres://` and `postgresql://` connection URLs.
 pub(crate) struct Url;
 
+impl SourceKind for Url {
+    fn product(&self) -> &'static str {
+        "PostgreSQL"
+    }
+
+    fn is_queryable(&self) -> bool {
+        true
+    }
+
+    fn cause_of(&self, code: &str) -> Option<FindingCause> {
+        match code {
+            "PG_LOGIN_REFUSED" => Some(FindingCause::LoginRefused),
+            "PG_TABLE_MISSING" | "PG_TABLE_NOT_PUBLISHED" | "PG_REPLICA_IDENTITY" => {
+                Some(FindingCause::TableUnusable)
+            }
+            "PG_SLOT_WITHOUT_OFFSET" => Some(FindingCause::ForeignPosition(
+                "To resume an earlier run, add its --data-dir or --url. If the slot belongs to another \
+                 database, add --name NAME. To start over, add --set slot.adopt=resnapshot",
+            )),
+            _ => None,
+        }
+    }
+}
+
 impl UrlForm for Url {
+    fn kind(&self) -> &dyn SourceKind {
+        self
+    }
+
     fn schemes(&self) -> &'static [&'static str] {
         &["postgres", "postgresql"]
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+use highwater_connector::{FindingCause, SourceKind, UrlForm, UrlSettings, wildcard_pattern};
 use highwater_database::DatabaseUrl;
 
 use super::keys::TUNING;
@@ -22,7 +22,24 @@ const DRIVER: [&str; 5] = [
 /// The URL syntax of this source.
 pub(crate) struct Url;
 
+impl SourceKind for Url {
+    fn product(&self) -> &'static str {
+        "SQL Server"
+    }
+
+    fn cause_of(&self, code: &str) -> Option<FindingCause> {
+        match code {
+            "SQLSERVER_CDC_DISABLED" | "SQLSERVER_CONFIG" => Some(FindingCause::TableUnusable),
+            _ => None,
+        }
+    }
+}
+
 impl UrlForm for Url {
+    fn kind(&self) -> &dyn SourceKind {
+        self
+    }
+
     fn schemes(&self) -> &'static [&'static str] {
         &["sqlserver", "mssql"]
     }

@@ -20,9 +20,6 @@ use crate::plugins::{Properties, silent};
 /// Timeout of the check of a sink's target, and of reading a source's table descriptions.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The sinks whose tasks only read from the target when they start.
-const STARTS_READ_ONLY: [&str; 1] = ["io.highwater.iceberg.IcebergSinkConnector"];
-
 /// Tells this process's revisions from those of another server or an earlier start.
 static PROCESS: LazyLock<u64> = LazyLock::new(rand::random);
 
@@ -158,7 +155,7 @@ impl Herder {
             return Ok(Some(Vec::from_iter(failed_test(&attempt))));
         }
         let class = sink.connector.classes().first().copied().unwrap_or_default();
-        if STARTS_READ_ONLY.contains(&class) {
+        if sink.connector.starts_read_only() {
             sink.connector.task(&sink.config)?.start(Arc::new(Detached)).await?;
         } else if let Some(login) = (self.config.target_login)(class, &sink.config) {
             login.await?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::settings::{AllowedEntry, socket_address};
+use crate::settings::socket_address;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -60,9 +60,6 @@ pub(crate) struct CaptureArguments {
     /// Exit after this many records. With 0, exit as soon as the connector runs.
     #[arg(long)]
     pub(crate) count: Option<u64>,
-    /// Whether to stop after the checks, before anything is created. The REST routes set it.
-    #[arg(skip)]
-    pub(crate) checks_only: bool,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
 }
@@ -83,6 +80,4 @@ pub(crate) struct ForegroundArguments {
     /// Kafka address of the foreground server. [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT", value_parser = socket_address)]
     pub(crate) kafka_listen: Option<SocketAddr>,
-    #[arg(skip)]
-    pub(crate) also_allowed: Vec<AllowedEntry>,
 }

@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use axum::http::HeaderValue;
 use clap::Args;
 use highwater_access::{Authorization, Password};
+use highwater_control::error::CommandError;
 use highwater_net::tls::{ClientTls, Pem, PemPlace};
-
-use crate::error::CliError;
 
 /// Maximum size of a password or token file, in bytes.
 const LONGEST: u64 = 64 << 10;
@@ -50,7 +49,7 @@ pub(crate) struct LoginArguments {
 
 impl LoginArguments {
     /// Returns the `Authorization` header for requests, or `None` if no credentials are given.
-    pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, CliError> {
+    pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>, CommandError> {
         let variable = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
         let said = match (&self.token_file, &self.login) {
             (Some(path), _) => Authorization::Bearer(secret(path)?.into()),
@@ -60,7 +59,7 @@ impl LoginArguments {
                     None => variable(PASSWORD).ok_or_else(no_password)?,
                 };
                 if name.contains(':') {
-                    return Err(CliError::usage(format!(
+                    return Err(CommandError::usage(format!(
                         "user {name} cannot log in with a password over HTTP: its name has a colon"
                     ))
                     .remedy("use a token: highwater user token NAME"));
@@ -73,7 +72,7 @@ impl LoginArguments {
             },
         };
         let unfit = || {
-            CliError::usage(
+            CommandError::usage(
                 "the token or user name has characters that are not allowed in an HTTP \
              header",
             )
@@ -84,13 +83,13 @@ impl LoginArguments {
     }
 
     /// Returns the client's TLS settings.
-    pub(crate) fn tls(&self) -> Result<ClientTls, CliError> {
+    pub(crate) fn tls(&self) -> Result<ClientTls, CommandError> {
         let pem = |setting, path: &Path| Pem { setting, place: PemPlace::File(path.to_owned()) };
         let identity = match (&self.client_cert, &self.client_key) {
             (Some(cert), Some(key)) => Some((pem("--client-cert", cert), pem("--client-key", key))),
             (None, None) => None,
             _ => {
-                return Err(CliError::usage(
+                return Err(CommandError::usage(
                     "--client-cert and --client-key must be used together",
                 ));
             }
@@ -100,15 +99,15 @@ impl LoginArguments {
     }
 }
 
-fn no_password() -> CliError {
-    CliError::usage("--login requires a password")
+fn no_password() -> CommandError {
+    CommandError::usage("--login requires a password")
         .remedy(format!("add --login-password-file FILE, or set {PASSWORD}"))
 }
 
 /// Reads a secret from a file, without trailing line breaks.
-fn secret(path: &Path) -> Result<String, CliError> {
+fn secret(path: &Path) -> Result<String, CommandError> {
     let failed = |why: String| {
-        CliError::usage(format!("{} cannot be read: {why}", path.display()))
+        CommandError::usage(format!("{} cannot be read: {why}", path.display()))
             .remedy("specify a file that contains only the secret")
     };
     let metadata = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;

@@ -17,6 +17,7 @@ use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use highwater_control::server::DEFAULT_URL;
 use jiff::{Span, SpanRelativeTo};
 
 use crate::output::Output;
@@ -26,18 +27,17 @@ use cutover::CutoverArguments;
 use delivery::{DeadLettersCommand, WebhookCommand};
 use history::HistoryArguments;
 use login::LoginArguments;
-pub(crate) use offsets::OffsetsCommand;
 use oracle::OracleCommand;
 use replicate::{ReplicateArguments, VerifyArguments};
 use servicenow::ServiceNowCommand;
+
+pub(crate) use offsets::OffsetsCommand;
 pub(crate) use topic::{
     TopicArguments, TopicCommand, TopicCreate, TopicDelete, TopicHold, TopicRead, TopicRestore,
 };
 pub(crate) use user::{
     PasswordSource, RoleName, UserAdd, UserArguments, UserChange, UserCommand, UserToken,
 };
-
-pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:8083";
 
 /// Captures changes from databases, stores them in a durable log, and delivers them to Kafka clients and over
 /// WebSockets.

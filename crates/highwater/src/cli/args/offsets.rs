@@ -1,9 +1,9 @@
 //! The arguments of `highwater offsets`.
 
 use clap::{ArgGroup, Args, Subcommand};
+use highwater_control::error::CommandError;
 
 use super::oracle::ToScn;
-use crate::error::CliError;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OffsetsCommand {
@@ -87,14 +87,14 @@ impl SetOffset {
     ///
     /// clap cannot do this split, because the word after `--allow-skip` may be a count, a field or
     /// the connector name.
-    pub(crate) fn fields_and_count(&self) -> Result<(Vec<String>, Option<&str>), CliError> {
+    pub(crate) fn fields_and_count(&self) -> Result<(Vec<String>, Option<&str>), CommandError> {
         let mut count = self.allow_skip.as_deref().filter(|it| !it.is_empty());
         let mut fields = Vec::new();
         for word in &self.fields {
             if word.contains('=') {
                 fields.push(word.clone());
             } else if self.allow_skip.is_none() || count.replace(word).is_some() {
-                return Err(CliError::usage(format!("{word} is not FIELD=VALUE"))
+                return Err(CommandError::usage(format!("{word} is not FIELD=VALUE"))
                     .remedy("write a field as FIELD=VALUE, or pass a position with --to"));
             }
         }
@@ -103,14 +103,16 @@ impl SetOffset {
 
     /// Returns the position to move the offset to, as text for the server's offset planning
     /// endpoint. The position comes from `--to`, `--scn` or the `FIELD=VALUE` arguments.
-    pub(crate) fn target(&self, fields: &[String]) -> Result<String, CliError> {
+    pub(crate) fn target(&self, fields: &[String]) -> Result<String, CommandError> {
         let removed = self.remove.iter().map(|field| format!("{field}=null"));
         Ok(match (&self.to, self.to_scn.scn) {
             (Some(_), _) if !fields.is_empty() => {
-                return Err(CliError::usage("--to cannot be combined with FIELD=VALUE"));
+                return Err(CommandError::usage("--to cannot be combined with FIELD=VALUE"));
             }
             (_, Some(_)) if self.to_scn.forget_released.is_some() => {
-                return Err(CliError::usage("with --forget-released, --allow-skip takes no value"));
+                return Err(CommandError::usage(
+                    "with --forget-released, --allow-skip takes no value",
+                ));
             }
             (Some(to), _) => to.clone(),
             (None, Some(scn)) if self.to_scn.deliver_again => scn.to_string(),

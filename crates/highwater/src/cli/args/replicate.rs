@@ -40,7 +40,7 @@ pub(crate) struct DatabaseUrls {
 /// The values of `--schema`, which selects how much of the source schema is copied to new target
 /// tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum SchemaLevel {
+pub(crate) enum SchemaFlag {
     /// Columns and primary keys.
     None,
     /// Also real types, NOT NULL, generated columns and indexes.
@@ -77,7 +77,7 @@ pub(crate) struct ReplicateArguments {
     /// How much of the source's schema the tables get that the target lacks.
     /// [default: tables, or that of the earlier run]
     #[arg(long, value_enum, value_name = "LEVEL")]
-    pub(crate) schema: Option<SchemaLevel>,
+    pub(crate) schema: Option<SchemaFlag>,
     /// Print the SQL that a new pipeline would run in the target, and change nothing. Needs no server.
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -91,9 +91,6 @@ pub(crate) struct ReplicateArguments {
     /// committed before this command.
     #[arg(long)]
     pub(crate) until_caught_up: bool,
-    /// Whether to stop after the checks, before anything is created. The REST routes set it.
-    #[arg(skip)]
-    pub(crate) checks_only: bool,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
 }

@@ -5,17 +5,21 @@ use std::path::Path;
 
 use axum::http::Method;
 use highwater_connector::files;
+use highwater_control::error::CommandError;
+use highwater_control::server::configs::{check, patched, reconfigure};
+use highwater_control::server::findings::prerequisites;
+use highwater_control::server::status::failure;
+use highwater_control::server::watch::Watch;
 use highwater_worker::Declaration;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::outcome::{Watch, failure, running};
+use super::outcome::{report, running};
 use crate::cli::api::{Api, segment};
 use crate::cli::args::Wait;
 use crate::cli::doctor;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Report, shell_word};
 
-pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CliError> {
+pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CommandError> {
     let declaration = unambiguous(file, own_name(file))?;
     let update = update_command(&declaration.name, file);
     let created = api.call(Method::POST, "/connectors", Some(&declaration.request())).await;
@@ -32,7 +36,7 @@ pub(crate) async fn create(api: &Api, file: &Path) -> Result<Report, CliError> {
         None => watch.status().await?,
     };
     match failure(&name, &status, &update) {
-        Some(error) => Err(CliError { what: format!("created, but {}", error.what), ..error }),
+        Some(error) => Err(error.after("created, but ")),
         None => Ok(running(&name, created, "created", &status)),
     }
 }
@@ -52,15 +56,15 @@ pub(crate) async fn update(
     name: &str,
     file: &Path,
     wait: Wait,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let Declaration { name: given, properties, .. } = unambiguous(file, name)?;
     if given != name {
         let what = format!("{} configures connector {given}, not {name}", file.display());
-        return Err(CliError::usage(what).remedy(update_command(&given, file)));
+        return Err(CommandError::usage(what).remedy(update_command(&given, file)));
     }
     api.get(&format!("/connectors/{}", segment(name))).await?;
-    let (info, watch) = reconfigure(api, Method::PUT, name, &json!(properties), wait).await?;
-    watch.report((info, "configuration changed"), wait, &update_command(name, file)).await
+    let (info, watch) = reconfigure(api, Method::PUT, name, &json!(properties), wait.wait).await?;
+    report(&watch, (info, "configuration changed"), wait, &update_command(name, file)).await
 }
 
 /// Sets `keys`, given as KEY=VALUE, and removes the keys in `unset`.
@@ -70,51 +74,22 @@ pub(crate) async fn patch(
     keys: &[String],
     unset: &[String],
     wait: Wait,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let patch = patched(keys, unset)?.into();
-    let (info, watch) = reconfigure(api, Method::PATCH, name, &patch, wait).await?;
-    watch.report((info, "configuration changed"), wait, &super::retry_commands(name)).await
+    let (info, watch) = reconfigure(api, Method::PATCH, name, &patch, wait.wait).await?;
+    report(&watch, (info, "configuration changed"), wait, &super::retry_commands(name)).await
 }
 
-pub(crate) fn patched(keys: &[String], unset: &[String]) -> Result<Map<String, Value>, CliError> {
-    let set = keys.iter().map(|pair| match pair.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), json!(value))),
-        _ => Err(CliError::usage(format!("{pair:?} is not KEY=VALUE"))
-            .remedy("use KEY=VALUE to set a key, or --unset KEY to remove one")),
-    });
-    set.chain(unset.iter().map(|key| Ok((key.clone(), Value::Null)))).collect()
-}
-
-/// Sends a connector configuration change to the server. Returns the server's response, and a
-/// `Watch` with which to wait for the restarted tasks.
-pub(crate) async fn reconfigure<'a>(
-    api: &'a Api,
-    method: Method,
-    name: &'a str,
-    body: &Value,
-    wait: Wait,
-) -> Result<(Value, Watch<'a>), CliError> {
-    let is_restarted = |status: &Value, part: &Value| match status["connector"]["state"].as_str() {
-        Some("RUNNING") => !part["id"].is_null(),
-        state => state == Some("FAILED"),
-    };
-    let watch = Watch::before_change(api, name, wait, is_restarted).await;
-    let path = format!("/connectors/{}/config", segment(name));
-    let info = api.call(method, &path, Some(body)).await?;
-    if ["transforms", "http.rules", "http.masks"].iter().any(|key| info["config"][key].is_string())
-    {
-        // Only for its warnings, which the restarted tasks may not have yet.
-        drop(check(api, name, &info["config"], false).await);
-    }
-    Ok((info, watch))
-}
-
-pub(crate) async fn validate(api: &Api, file: &Path, connect: bool) -> Result<Report, CliError> {
+pub(crate) async fn validate(
+    api: &Api,
+    file: &Path,
+    connect: bool,
+) -> Result<Report, CommandError> {
     let Declaration { name, properties, .. } = unambiguous(file, own_name(file))?;
     let findings = check(api, &name, &json!(properties), connect).await?;
     let source = match &findings {
         Some(findings) => {
-            doctor::prerequisites(findings, "run this command again")?;
+            prerequisites(findings, "run this command again")?;
             ", and the source is ready".to_owned()
         }
         None if connect => "; this connector class cannot check its connection".to_owned(),
@@ -128,44 +103,7 @@ pub(crate) async fn validate(api: &Api, file: &Path, connect: bool) -> Result<Re
     Ok(Report::new(document, text))
 }
 
-/// Has the server validate a connector configuration. If the server also connected to the source
-/// database, returns the findings of its prerequisite checks.
-pub(crate) async fn check(
-    api: &Api,
-    name: &str,
-    properties: &Value,
-    connect: bool,
-) -> Result<Option<Vec<Value>>, CliError> {
-    let class = segment(properties["connector.class"].as_str().unwrap_or_default());
-    let path = format!("/connector-plugins/{class}/config/validate?connect={connect}");
-    let verdict = api.call(Method::PUT, &path, Some(properties)).await?;
-    for warning in output::items(&verdict["highwater"]["warnings"]) {
-        output::note(&format!("warning  {}", output::plain(warning)));
-    }
-    refused(name, &verdict).map_or(Ok(verdict["highwater"]["findings"].as_array().cloned()), Err)
-}
-
-/// Returns an error that lists every invalid key in a validation response, or `None` if the
-/// configuration is valid.
-fn refused(name: &str, verdict: &Value) -> Option<CliError> {
-    let values = output::items(&verdict["configs"]).iter().map(|key| &key["value"]);
-    let invalid = values.filter(|value| !output::items(&value["errors"]).is_empty());
-    let errors = invalid.clone().flat_map(|value| output::items(&value["errors"]));
-    let errors: Vec<String> = errors.map(output::plain).collect();
-    if errors.is_empty() {
-        return None;
-    }
-    let what = format!("the configuration of connector {name} is invalid: {}", errors.join("; "));
-    let failure = CliError::unchanged(Exit::Refused, "CONFIG_INVALID", what)
-        .about_keys(invalid.filter_map(|value| value["name"].as_str()));
-    Some(
-        failure.remedy(
-            "correct these keys; see docs/reference/configuration.md for their valid values",
-        ),
-    )
-}
-
-pub(crate) async fn plugins(api: &Api, all: bool) -> Result<Report, CliError> {
+pub(crate) async fn plugins(api: &Api, all: bool) -> Result<Report, CommandError> {
     let answer = api.get(&format!("/connector-plugins?connectorsOnly={}", !all)).await?;
     let cells =
         |plugin: &Value| ["class", "type", "version"].map(|key| output::plain(&plugin[key]));
@@ -182,7 +120,7 @@ pub(crate) fn own_name(file: &Path) -> &str {
 
 /// Reads a connector configuration file, and prints a warning for each ambiguous entry. `unnamed`
 /// is the connector name to use if the file specifies none.
-pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
+pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CommandError> {
     let declaration = parse(file, unnamed)?;
     for ambiguity in &declaration.ambiguities {
         output::note(&format!("warning  {}: {ambiguity}", file.display()));
@@ -192,7 +130,7 @@ pub(crate) fn declared(file: &Path, unnamed: &str) -> Result<Declaration, CliErr
 
 /// Reads a connector file in order to run the connector. Fails if the file's contents are
 /// ambiguous.
-fn unambiguous(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
+fn unambiguous(file: &Path, unnamed: &str) -> Result<Declaration, CommandError> {
     let declaration = parse(file, unnamed)?;
     match declaration.ambiguities.as_slice() {
         [] => Ok(declaration),
@@ -200,23 +138,23 @@ fn unambiguous(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
     }
 }
 
-fn parse(file: &Path, unnamed: &str) -> Result<Declaration, CliError> {
+fn parse(file: &Path, unnamed: &str) -> Result<Declaration, CommandError> {
     Declaration::read(file, &read(file)?, unnamed).map_err(|cause| invalid_file(file, &cause))
 }
 
-fn invalid_file(file: &Path, cause: &str) -> CliError {
-    CliError::usage(format!("{}: {cause}", file.display()))
+fn invalid_file(file: &Path, cause: &str) -> CommandError {
+    CommandError::usage(format!("{}: {cause}", file.display()))
         .remedy("correct the file; highwater connector create --help shows the accepted forms")
 }
 
 /// Returns the text of a file, or of standard input for `-`.
-pub(crate) fn read(file: &Path) -> Result<String, CliError> {
+pub(crate) fn read(file: &Path) -> Result<String, CommandError> {
     let text = match file.as_os_str() == "-" {
         true => files::read_text(std::io::stdin()),
         false => std::fs::File::open(files::expand_home(file)).and_then(files::read_text),
     };
     text.map_err(|error| {
-        CliError::usage(format!("{} cannot be read: {error}", file.display()))
+        CommandError::usage(format!("{} cannot be read: {error}", file.display()))
             .remedy("specify a readable text file, or - for standard input")
     })
 }
@@ -224,28 +162,6 @@ pub(crate) fn read(file: &Path) -> Result<String, CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn patch_sets_and_removes_keys() {
-        let words = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
-        let patch = patched(&words(&["topic=a=b", "empty="]), &words(&["gone"])).unwrap();
-        assert_eq!(json!(patch), json!({ "topic": "a=b", "empty": "", "gone": null }));
-        for wrong in ["topic", "=a", ""] {
-            assert_eq!(patched(&words(&[wrong]), &[]).unwrap_err().exit, Exit::Usage, "{wrong}");
-        }
-    }
-
-    #[test]
-    fn every_configuration_error_is_reported() {
-        let key =
-            |name: &str, errors: Value| json!({ "value": { "name": name, "errors": errors } });
-        let verdict = |second| json!({ "configs": [key("a", json!([])), key("b", second)] });
-        assert!(refused("x", &verdict(json!([]))).is_none());
-        let failure = refused("x", &verdict(json!(["b is odd", "b is even"]))).unwrap();
-        assert_eq!((failure.exit, failure.code.as_str()), (Exit::Refused, "CONFIG_INVALID"));
-        assert!(failure.what.ends_with("b is odd; b is even"), "{}", failure.what);
-        assert!(failure.is_about("b") && !failure.is_about("a"));
-    }
 
     #[test]
     fn all_file_formats_yield_the_same_connector() {

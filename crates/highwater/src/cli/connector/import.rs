@@ -3,26 +3,28 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::configs::{check, patched};
+use highwater_control::server::findings::prerequisites;
+use highwater_control::server::status::failure;
+use highwater_control::server::watch::resume;
 use serde_json::{Map, Value, json};
 
-use super::configs::{check, patched};
 use super::import_oracle;
-use super::outcome::{failure, running};
+use super::outcome::running;
 use crate::cli::api::{Api, segment};
-use crate::cli::args::{Import, Wait};
-use crate::cli::doctor;
-use crate::error::{CliError, Exit};
+use crate::cli::args::Import;
 use crate::output::{self, Report, shell_word};
 
 /// Maximum wait for Kafka Connect to stop a connector.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CliError> {
+pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CommandError> {
     let connect = Api::foreign(&arguments.from)?;
     let path = format!("/connectors/{}", segment(&arguments.name));
-    let of_connect = |error: CliError| {
-        let what = format!("Kafka Connect at {}: {}", connect.url, error.what);
-        CliError { what, ..error }
+    let of_connect = |error: CommandError| {
+        error
+            .after(&format!("Kafka Connect at {}: ", connect.url))
             .remedy("check --from and the connector's name; Kafka Connect 3.5 or later is required")
     };
     let theirs = connect.get(&format!("{path}/config")).await.map_err(of_connect)?;
@@ -58,7 +60,7 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CliErro
         } else if !arguments.no_offset && !output::items(&offsets["offsets"]).is_empty() {
             api.call(Method::PATCH, &format!("{own_path}/offsets"), Some(&offsets)).await?;
         }
-        Ok::<_, CliError>(())
+        Ok::<_, CommandError>(())
     };
     if let Err(error) = copy.await {
         // Nothing has run here, so Kafka Connect can continue.
@@ -70,23 +72,23 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, CliErro
         );
         return Err(error.remedy(remedy));
     }
-    let watch = super::resume(api, name, Wait { wait: true }).await?;
+    let watch = resume(api, name, true).await?;
     let status = match watch.settled().await? {
         Some(status) => status,
         None => watch.status().await?,
     };
     match failure(name, &status, &super::retry_commands(name)) {
-        Some(error) => Err(CliError { what: format!("imported, but {}", error.what), ..error }),
+        Some(error) => Err(error.after("imported, but ")),
         None => Ok(running(name, created, "imported; it is stopped in Kafka Connect", &status)),
     }
 }
 
-async fn check_new(api: &Api, name: &str) -> Result<(), CliError> {
+async fn check_new(api: &Api, name: &str) -> Result<(), CommandError> {
     if api.get(&format!("/connectors/{}", segment(name))).await.is_err() {
         return Ok(());
     }
     let what = format!("connector {name} already exists");
-    Err(CliError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(format!(
+    Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(format!(
         "to import it again, first run highwater connector delete {}",
         shell_word(name)
     )))
@@ -98,7 +100,7 @@ async fn check_config(
     name: &str,
     config: &Value,
     no_offset: bool,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     let findings = check(api, name, config, true).await.map_err(|error| {
         error.remedy("run this command again with --set KEY=VALUE or --unset KEY for these keys")
     })?;
@@ -111,12 +113,12 @@ async fn check_config(
                 .any(|it| output::plain(&finding["code"]).starts_with(&format!("PG_{it}")))
     };
     let findings: Vec<Value> = findings.into_iter().flatten().filter(is_of_connection).collect();
-    doctor::prerequisites(&findings, "run this command again")
+    prerequisites(&findings, "run this command again")
 }
 
 /// Fails if Highwater could not resume from the Debezium connector's offset. Call it before
 /// stopping the Debezium connector.
-fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(), CliError> {
+fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(), CommandError> {
     let offset = &offsets["offsets"][0]["offset"];
     let is_unfinished = !offset["snapshot"].is_null()
         && offset["snapshot"] != "INCREMENTAL"
@@ -133,13 +135,13 @@ fn check_resumable(theirs: &Value, offsets: &Value, no_offset: bool) -> Result<(
         _ if is_unfinished => ("Debezium's snapshot is not finished", wait),
         _ => return Ok(()),
     };
-    Err(CliError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", what)
+    Err(CommandError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", what)
         .remedy(format!("{remedy} --no-offset to start with a new snapshot")))
 }
 
 /// Converts the Debezium connector's configuration into the configuration of the Highwater
 /// connector.
-fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, CliError> {
+fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, CommandError> {
     let mut config = theirs.as_object().cloned().unwrap_or_default();
     let class = output::plain(&theirs["connector.class"]);
     if class.starts_with("io.debezium.") {
@@ -153,7 +155,7 @@ fn translated(theirs: &Value, arguments: &Import) -> Result<Map<String, Value>, 
             let what = format!(
                 "slot {slot} uses the plugin {plugin}, so it cannot be read and its offset cannot be carried over"
             );
-            return Err(CliError::unchanged(Exit::Refused, "PG_SLOT_PLUGIN", what).remedy(format!(
+            return Err(CommandError::unchanged(Exit::Refused, "PG_SLOT_PLUGIN", what).remedy(format!(
                 "add --no-offset to start with a new slot and a snapshot. Consumers then get every row again, but not \
                  the deletes that Debezium has not delivered, so stop writes first if they matter. Afterwards drop slot {slot}"
             )));
@@ -200,7 +202,7 @@ fn notes(theirs: &Value, offsets: &Value, no_offset: bool) -> Vec<String> {
 
 /// Stops the connector in Kafka Connect and waits until its task has ended, so that its stored
 /// offset no longer changes.
-async fn stop(connect: &Api, path: &str) -> Result<(), CliError> {
+async fn stop(connect: &Api, path: &str) -> Result<(), CommandError> {
     connect.call(Method::PUT, &format!("{path}/stop"), None).await?;
     let deadline = Instant::now() + STOP_TIMEOUT;
     while Instant::now() < deadline {
@@ -211,6 +213,6 @@ async fn stop(connect: &Api, path: &str) -> Result<(), CliError> {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let what = format!("the connector did not stop within {} s", STOP_TIMEOUT.as_secs());
-    Err(CliError::new(Exit::Failed, "SERVER_SILENT", what)
+    Err(CommandError::new(Exit::Failed, "SERVER_SILENT", what)
         .kept("the connector's offset; Kafka Connect accepted the request and may still stop the connector"))
 }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{Problem, PropertyOutcome};
+use highwater_control::error::{CommandError, Exit, listed};
+use highwater_control::server::configs::patched;
 use highwater_oracle::translation::{TranslationOptions, translate};
 use serde_json::{Map, Value};
 
-use super::configs::patched;
 use crate::cli::args::Import;
-use crate::error::{CliError, Exit, listed};
 use crate::output;
 
 /// The class of Debezium's Oracle connector.
@@ -21,7 +21,7 @@ pub(super) fn translated(
     theirs: &Value,
     offsets: &Value,
     arguments: &Import,
-) -> Result<(Map<String, Value>, Vec<String>), CliError> {
+) -> Result<(Map<String, Value>, Vec<String>), CommandError> {
     let patch = patched(&arguments.set, &arguments.unset)?.into_iter();
     let (own, patch): (Map<_, _>, Map<_, _>) = patch.partition(|(key, _)| key.starts_with("cdc."));
     let mut old = theirs.as_object().cloned().unwrap_or_default();
@@ -34,7 +34,7 @@ pub(super) fn translated(
         accepts_forms: false,
     };
     let new = translate(&old, &terms).map_err(|why| {
-        CliError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", why)
+        CommandError::unchanged(Exit::Refused, "OFFSET_CHANGE_REFUSED", why)
             .remedy("run this command again later, or add --no-offset to start with a new snapshot")
     })?;
     let manual: Vec<_> = new
@@ -42,7 +42,7 @@ pub(super) fn translated(
         .map(|it| Problem::new(&it.key, format!("({})", it.note)))
         .collect();
     if !manual.is_empty() {
-        return Err(CliError::unchanged(Exit::Usage, "ORACLE_TRANSLATION_INCOMPLETE", listed(&manual))
+        return Err(CommandError::unchanged(Exit::Usage, "ORACLE_TRANSLATION_INCOMPLETE", listed(&manual))
             .remedy("run this command again with --unset KEY for these keys, and --set KEY=VALUE for their replacements"));
     }
     let repeats = "changes that Debezium delivered after its stored scn are delivered again";

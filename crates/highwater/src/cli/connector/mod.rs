@@ -10,16 +10,17 @@ pub(crate) mod status;
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_control::error::CommandError;
+use highwater_control::server::watch::{Watch, resume};
 use serde_json::{Value, json};
 
+use self::outcome::report;
 use super::api::{Api, segment};
 use super::args::{Cli, ConnectorCommand, Wait};
-use crate::error::CliError;
 use crate::output::{self, Report, shell_word};
-use outcome::Watch;
 use status::{held, is_sink};
 
-pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report, CliError> {
+pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report, CommandError> {
     let api = Api::of(cli)?;
     match command {
         ConnectorCommand::List => status::list(&api).await,
@@ -49,8 +50,8 @@ pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report,
         ConnectorCommand::Stop { name } => stop(&api, name).await,
         ConnectorCommand::Resume { name, wait } => {
             let document = json!({ "connector": name, "done": "resuming" });
-            let watch = resume(&api, name, *wait).await?;
-            watch.report((document, "resumed"), *wait, &retry_commands(name)).await
+            let watch = resume(&api, name, wait.wait).await?;
+            report(&watch, (document, "resumed"), *wait, &retry_commands(name)).await
         }
         ConnectorCommand::Restart { name, only_failed, task, wait } => {
             restart(&api, name, (*only_failed, *task), *wait).await
@@ -68,24 +69,12 @@ fn retry_commands(name: &str) -> String {
     )
 }
 
-pub(crate) async fn resume<'a>(
-    api: &'a Api,
-    name: &'a str,
-    wait: Wait,
-) -> Result<Watch<'a>, CliError> {
-    let is_resumed =
-        |_: &Value, part: &Value| part["state"] == "PAUSED" || part["state"] == "STOPPED";
-    let watch = Watch::before_change(api, name, wait, is_resumed).await;
-    api.call(Method::PUT, &format!("/connectors/{}/resume", segment(name)), None).await?;
-    Ok(watch)
-}
-
 async fn restart(
     api: &Api,
     name: &str,
     (only_failed, task): (bool, Option<u32>),
     wait: Wait,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let (verb, done) = match task {
         Some(id) => (format!("tasks/{id}/restart"), format!("task {id} is restarting")),
         None => (
@@ -97,15 +86,15 @@ async fn restart(
         let is_selected = task.map_or(!part["id"].is_null(), |id| part["id"] == id);
         is_selected && (part["state"] == "FAILED" || part["state"] == "RUNNING" && !only_failed)
     };
-    let watch = Watch::before_change(api, name, wait, is_restarted).await;
+    let watch = Watch::before_change(api, name, wait.wait, is_restarted).await;
     api.call(Method::POST, &format!("/connectors/{}/{verb}", segment(name)), None).await?;
     let document = json!({ "connector": name, "done": done });
-    watch.report((document, "restarted"), wait, &retry_commands(name)).await
+    report(&watch, (document, "restarted"), wait, &retry_commands(name)).await
 }
 
 /// Stops a connector. Also reports the transaction log, such as WAL, that the source database
 /// retains for the stopped connector.
-async fn stop(api: &Api, name: &str) -> Result<Report, CliError> {
+async fn stop(api: &Api, name: &str) -> Result<Report, CommandError> {
     api.call(Method::PUT, &format!("/connectors/{}/stop", segment(name)), None).await?;
     let hold = hold(api, name).await?;
     let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
@@ -130,7 +119,7 @@ fn stopped(name: &str, status: &Value) -> String {
 
 /// Deletes a connector. Also reports the transaction log, such as WAL, that the source database
 /// still retains for it, because no status shows that after the deletion.
-async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
+async fn delete(api: &Api, name: &str) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}", segment(name));
     let status = api.get(&format!("{path}/status")).await.unwrap_or_default();
     api.call(Method::DELETE, &path, None).await?;
@@ -157,7 +146,7 @@ fn deleted(status: &Value) -> &'static str {
     }
 }
 
-async fn release(api: &Api, name: &str) -> Result<Report, CliError> {
+async fn release(api: &Api, name: &str) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}?release=true", segment(name));
     let answer = api.call(Method::DELETE, &path, None).await?;
     let released = answer["released"].as_str().unwrap_or("the source retained nothing else for it");
@@ -175,7 +164,7 @@ const HOLD_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// database retains for it. Returns that part of the status.
 ///
 /// Returns JSON null for a sink, if the database retains nothing, or on a timeout.
-pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CliError> {
+pub(crate) async fn hold(api: &Api, name: &str) -> Result<Value, CommandError> {
     let until = Instant::now() + HOLD_REPORT_TIMEOUT;
     loop {
         let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;

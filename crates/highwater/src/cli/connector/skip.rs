@@ -4,12 +4,13 @@
 use axum::http::Method;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
 use highwater_connector::text::{ROW_DATA_HIDDEN, show_row_data};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::configs::reconfigure;
 use serde_json::json;
 
-use super::configs::reconfigure;
+use super::outcome::report;
 use crate::cli::api::{Api, segment};
 use crate::cli::args::Wait;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Report, shell_word};
 
 pub(super) async fn run(
@@ -17,7 +18,7 @@ pub(super) async fn run(
     name: &str,
     (row, reason): (&str, &str),
     wait: Wait,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     // An ID that was copied from the server's log still has its marks.
     let row = show_row_data(row);
     let path = format!("/connectors/{}", segment(name));
@@ -31,23 +32,23 @@ pub(super) async fn run(
     };
     if stored == ROW_DATA_HIDDEN || is_stopped_at(ROW_DATA_HIDDEN) {
         let what = "permission denied: skipping a row needs the admin role";
-        return Err(CliError::unchanged(Exit::Denied, "HTTP_NOT_ALLOWED", what)
+        return Err(CommandError::unchanged(Exit::Denied, "HTTP_NOT_ALLOWED", what)
             .remedy("ask an administrator to run the command in the task's error"));
     }
     let mut list = SkipList::parse(stored)
-        .map_err(|it| CliError::usage(format!("{} {}", it.key, it.message)))?;
+        .map_err(|it| CommandError::usage(format!("{} {}", it.key, it.message)))?;
     let show = format!("highwater connector show {}", shell_word(name));
-    let usage = |rule| CliError::usage(rule).remedy(format!("copy the command from {show}"));
+    let usage = |rule| CommandError::usage(rule).remedy(format!("copy the command from {show}"));
     if !list.add(&row, reason).map_err(usage)? {
         let document = json!({ "connector": name, "row": row, "done": "already listed" });
         return Ok(Report::new(document, format!("connector {name}: row {row} is already listed")));
     }
     if !is_stopped_at(&row) {
         let what = format!("no task of connector {name} is stopped at row {row}");
-        return Err(CliError::unchanged(Exit::Refused, "ROW_NOT_BLOCKING", what).remedy(show));
+        return Err(CommandError::unchanged(Exit::Refused, "ROW_NOT_BLOCKING", what).remedy(show));
     }
     let patch = json!({ SKIP_ROWS: list.text() });
-    let changed = reconfigure(api, Method::PATCH, name, &patch, wait).await;
+    let changed = reconfigure(api, Method::PATCH, name, &patch, wait.wait).await;
     let (_, watch) = changed.map_err(|error| match &*error.code {
         "CONNECTOR_DECLARED" => {
             error.remedy(format!("in that file, set {SKIP_ROWS} to the string {}", list.text()))
@@ -55,7 +56,6 @@ pub(super) async fn run(
         _ => error,
     })?;
     let document = json!({ "connector": name, "row": row, "done": "skipping" });
-    watch
-        .report((document, &format!("skipping row {row}")), wait, &super::retry_commands(name))
+    report(&watch, (document, &format!("skipping row {row}")), wait, &super::retry_commands(name))
         .await
 }

@@ -1,14 +1,12 @@
 //! `highwater connector list` and `show`, and helpers that read a connector's status.
 
+use highwater_control::error::CommandError;
+use highwater_control::server::status::{doing, part, said, task_fact, tasks, telling, warnings};
+use highwater_control::text::printable;
 use serde_json::{Value, json};
 
 use crate::cli::api::{Api, segment};
-use crate::error::CliError;
 use crate::output::{self, Report};
-use crate::record_text::printable;
-
-/// State of a task that failed and is retried automatically.
-pub(crate) const RESTARTING: &str = "RESTARTING";
 
 /// Maximum number of offsets shown for one connector.
 const OFFSETS: usize = 10;
@@ -20,7 +18,7 @@ fn fact(label: &str, text: String) -> Fact {
     (label.to_owned(), text)
 }
 
-pub(crate) async fn list(api: &Api) -> Result<Report, CliError> {
+pub(crate) async fn list(api: &Api) -> Result<Report, CommandError> {
     let all = api.get("/connectors?expand=status").await?;
     let rows: Vec<Vec<String>> =
         all.as_object().into_iter().flatten().map(|(name, entry)| row(name, entry)).collect();
@@ -44,7 +42,7 @@ fn row(name: &str, entry: &Value) -> Vec<String> {
     ]
 }
 
-pub(crate) async fn show(api: &Api, name: &str) -> Result<Report, CliError> {
+pub(crate) async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
     let path = format!("/connectors/{}", segment(name));
     let info = api.get(&path).await?;
     let status = api.get(&format!("{path}/status")).await?;
@@ -120,16 +118,6 @@ pub(crate) fn stale_summary<'a>(stale: impl IntoIterator<Item = &'a Value>) -> O
     }
 }
 
-fn task_fact<'a>(task: &'a Value, name: &str) -> Option<&'a str> {
-    task["highwater"]["facts"][name].as_str()
-}
-
-/// Returns the warnings of all tasks (rule U5).
-pub(crate) fn warnings(status: &Value) -> Vec<&str> {
-    let all = tasks(status).iter().filter_map(|task| task_fact(task, "warnings"));
-    all.flat_map(str::lines).filter(|line| !line.is_empty()).collect()
-}
-
 /// Returns the lines for one of several tasks: its state, worker, activity and error.
 fn task(task: &Value) -> Vec<Fact> {
     let part = |key: &str| output::plain(&task[key]);
@@ -184,10 +172,6 @@ pub(crate) fn held(status: &Value) -> Option<Value> {
     status["connector"]["highwater"].get("hold").cloned()
 }
 
-fn tasks(status: &Value) -> &[Value] {
-    output::items(&status["tasks"])
-}
-
 /// Returns the state of the only task, or how many of several tasks are running.
 fn running(status: &Value) -> String {
     let all = tasks(status);
@@ -198,25 +182,6 @@ fn running(status: &Value) -> String {
     }
 }
 
-/// Returns the status of the task that most needs attention. The order of preference is failed,
-/// restarting, unassigned, and finally the first task.
-pub(crate) fn telling(status: &Value) -> &Value {
-    let all = tasks(status);
-    let states = ["FAILED", RESTARTING, "UNASSIGNED"].into_iter();
-    let mut found = states.filter_map(|state| all.iter().find(|task| task["state"] == state));
-    found.next().unwrap_or(&status["tasks"][0])
-}
-
-/// Returns the connector's own status entry if the connector has failed or has no tasks. Otherwise
-/// returns the entry of the task that most needs attention.
-fn part(status: &Value) -> &Value {
-    let connector = &status["connector"];
-    if connector["state"] == "FAILED" || tasks(status).is_empty() {
-        return connector;
-    }
-    telling(status)
-}
-
 /// Returns a warning about the transaction log that the source database retains for the connector.
 /// There is a warning only if the task is not running or the retained log is too large.
 fn pressing(status: &Value) -> Option<String> {
@@ -224,24 +189,6 @@ fn pressing(status: &Value) -> Option<String> {
     let reads = telling(status)["state"] == "RUNNING";
     let says = hold["says"].as_str().filter(|_| !reads || hold["pressing"] == true)?;
     Some(says.to_owned())
-}
-
-/// Returns one sentence with the connector's activity or error. If there are several tasks, the
-/// sentence names the task.
-pub(crate) fn doing(status: &Value) -> String {
-    let part = part(status);
-    let said = said(part).or_else(|| said(&status["connector"])).unwrap_or_else(|| "-".to_owned());
-    match &part["id"] {
-        Value::Number(id) if tasks(status).len() > 1 => format!("task {id}: {said}"),
-        _ => said,
-    }
-}
-
-/// Returns the current activity of a connector or task. If it reports none, returns the first line
-/// of its error trace.
-fn said(part: &Value) -> Option<String> {
-    let mut texts = [&part["highwater"]["activity"], &part["trace"]].into_iter();
-    Some(texts.find_map(Value::as_str)?.lines().next()?.to_owned())
 }
 
 #[cfg(test)]

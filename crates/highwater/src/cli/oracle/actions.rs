@@ -2,11 +2,11 @@
 //! `highwater oracle resnapshot` and `signal`. The server validates and applies them.
 
 use axum::http::Method;
+use highwater_control::error::CommandError;
 use serde_json::{Value, json};
 
 use crate::cli::api::{Api, segment};
 use crate::cli::args::oracle::{Resnapshot, ToScn};
-use crate::error::CliError;
 use crate::output::{self, Report, items, plain};
 
 /// An operator action to send to a connector.
@@ -24,7 +24,7 @@ pub(crate) async fn set_scn(
     to: &ToScn,
     (allow_skip, resume): (bool, bool),
     reason: &str,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let arguments = json!({
         "scn": to.scn, "reason": reason, "allow_skip": allow_skip,
         "deliver_again": to.deliver_again, "forget_released": to.forget_released,
@@ -32,7 +32,7 @@ pub(crate) async fn set_scn(
     ActionRequest { connector, name: "set-scn", arguments, resume }.give(api, moved).await
 }
 
-pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CliError> {
+pub(crate) async fn resnapshot(api: &Api, asked: &Resnapshot) -> Result<Report, CommandError> {
     let Resnapshot { name, tables, all, reason, allow_skip, resume } = asked;
     let arguments =
         json!({ "tables": tables, "all": all, "reason": reason, "allow_skip": allow_skip });
@@ -46,7 +46,7 @@ pub(crate) async fn signal(
     kind: &str,
     tables: &[String],
     predicate: Option<&str>,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let arguments = json!({ "type": kind, "tables": tables, "predicate": predicate });
     ActionRequest { connector, name: "signal", arguments, resume: false }.give(api, signalled).await
 }
@@ -54,7 +54,7 @@ pub(crate) async fn signal(
 type Facts = Vec<(&'static str, String)>;
 
 impl ActionRequest<'_> {
-    async fn give(&self, api: &Api, told: fn(&Value) -> Facts) -> Result<Report, CliError> {
+    async fn give(&self, api: &Api, told: fn(&Value) -> Facts) -> Result<Report, CommandError> {
         let Self { connector, name, arguments, resume } = self;
         let path = format!("/connectors/{}", segment(connector));
         let mut answer =

@@ -3,29 +3,29 @@
 
 use std::io::{self, BufRead, Read as _};
 
+use highwater_control::error::{CommandError, Exit};
 use highwater_oracle::statement::{Quoting, decode_line};
 
 use crate::cli::args::oracle::QuotingArgument;
-use crate::error::{CliError, Exit};
 use crate::output;
 
 /// Maximum input line length in bytes. Large enough for a multi-part statement with all its LOBs.
 const LONGEST: u64 = 64 << 20;
 
-pub(crate) fn run(quoting: QuotingArgument) -> Result<(), CliError> {
+pub(crate) fn run(quoting: QuotingArgument) -> Result<(), CommandError> {
     let quoting = match quoting {
         QuotingArgument::Strict => Quoting::Strict,
         QuotingArgument::Relaxed => Quoting::Relaxed,
     };
-    decode(io::stdin().lock(), quoting, |answer| output::line(&answer).map_err(CliError::from))
+    decode(io::stdin().lock(), quoting, |answer| output::line(&answer).map_err(CommandError::from))
 }
 
 /// Decodes each non-empty input line and passes the result to `answer`.
 fn decode(
     mut input: impl BufRead,
     quoting: Quoting,
-    mut answer: impl FnMut(String) -> Result<(), CliError>,
-) -> Result<(), CliError> {
+    mut answer: impl FnMut(String) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
     let (mut line, mut number) = (Vec::new(), 0u64);
     loop {
         line.clear();
@@ -44,9 +44,9 @@ fn decode(
     }
 }
 
-fn too_long(number: u64) -> CliError {
+fn too_long(number: u64) -> CommandError {
     let what = format!("line {number} is longer than {LONGEST} bytes");
-    CliError::new(Exit::Usage, "LINE_TOO_LONG", what)
+    CommandError::new(Exit::Usage, "LINE_TOO_LONG", what)
         .kept("the results of the preceding lines were printed")
         .remedy("put one statement on each line")
 }

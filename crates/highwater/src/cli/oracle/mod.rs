@@ -6,12 +6,13 @@ mod reports;
 mod setup;
 mod translate;
 
+use highwater_control::error::CommandError;
+
 use super::api::Api;
 use super::args::Cli;
 use super::args::oracle::{JournalCommand, OracleCommand};
-use crate::error::CliError;
 
-pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, command: &OracleCommand) -> Result<(), CommandError> {
     let (api, output) = (|| Api::of(cli), cli.output);
     match command {
         OracleCommand::SetupSql(asked) => setup::script(output, asked),

@@ -1,14 +1,18 @@
 //! Reports of an Oracle source: `highwater oracle transactions`, `journal inspect` and `redo-profile`.
 
+use highwater_control::error::{CommandError, Exit};
 use serde_json::Value;
 
 use crate::cli::api::{Api, segment};
-use crate::error::{CliError, Exit};
 use crate::output::{self, Output, items, plain};
 
 /// Prints an Oracle source's transactions report, and adds the transaction buffer's statistics from
 /// the task's status.
-pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
+pub(crate) async fn transactions(
+    api: &Api,
+    output: Output,
+    name: &str,
+) -> Result<(), CommandError> {
     let path = format!("/connectors/{}", segment(name));
     let mut report = api.get(&format!("{path}/reports/transactions")).await?;
     let status = api.get(&format!("{path}/status")).await?;
@@ -17,13 +21,17 @@ pub(crate) async fn transactions(api: &Api, output: Output, name: &str) -> Resul
     failure(&report["errors"][0], "nothing was changed; the rest of the report was printed")
 }
 
-pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
+pub(crate) async fn journal(api: &Api, output: Output, name: &str) -> Result<(), CommandError> {
     let report = api.get(&format!("/connectors/{}/reports/journal", segment(name))).await?;
     output::result(output, &report, &journal_text(&report))?;
     failure(&report["damage"], "nothing was changed")
 }
 
-pub(crate) async fn redo_profile(api: &Api, output: Output, name: &str) -> Result<(), CliError> {
+pub(crate) async fn redo_profile(
+    api: &Api,
+    output: Output,
+    name: &str,
+) -> Result<(), CommandError> {
     let report = api.get(&format!("/connectors/{}/reports/redo-profile", segment(name))).await?;
     Ok(output::result(output, &report, &profile_text(&report))?)
 }
@@ -42,9 +50,9 @@ fn profile_text(report: &Value) -> String {
 }
 
 /// Converts an error embedded in a report into a command error. Returns `Ok` if there is none.
-fn failure(error: &Value, kept: &str) -> Result<(), CliError> {
+fn failure(error: &Value, kept: &str) -> Result<(), CommandError> {
     let Some(code) = error["code"].as_str() else { return Ok(()) };
-    Err(CliError::new(Exit::Failed, code, plain(&error["what"]))
+    Err(CommandError::new(Exit::Failed, code, plain(&error["what"]))
         .kept(kept)
         .remedy(plain(&error["do"])))
 }

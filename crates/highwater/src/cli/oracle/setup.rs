@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use highwater_connector::{ConnectorError, Finding, Problem};
+use highwater_control::error::{CommandError, listed};
 use highwater_oracle::mining::MiningError;
 use highwater_oracle::settings::{Settings, definition, own_properties};
 use highwater_oracle::{OracleError, Sessions as _, try_first_start};
@@ -12,19 +13,18 @@ use highwater_oracle_driver::{Driver, Platform, Setup};
 use crate::cli::args::oracle::{PlatformArgument, SetupSql};
 use crate::cli::connector::configs::{declared, own_name};
 use crate::cli::{doctor, servicenow};
-use crate::error::{CliError, listed};
 use crate::output::{self, Output};
 use crate::server::report;
 
 /// Timeout of `highwater oracle check`.
 const CHECK_TIMEOUT: Duration = Duration::from_mins(10);
 
-pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), CliError> {
+pub(crate) fn script(output: Output, asked: &SetupSql) -> Result<(), CommandError> {
     let script = setup(asked)?.script();
     Ok(output::result(output, &serde_json::json!({ "script": script }), &script)?)
 }
 
-fn setup(asked: &SetupSql) -> Result<Setup, CliError> {
+fn setup(asked: &SetupSql) -> Result<Setup, CommandError> {
     let platform = match asked.platform {
         PlatformArgument::Onprem => Platform::OnPremises,
         PlatformArgument::Rds => Platform::Rds,
@@ -33,7 +33,7 @@ fn setup(asked: &SetupSql) -> Result<Setup, CliError> {
     let is_common = !asked.non_cdb && platform != Platform::Rds;
     let user = asked.user.as_deref().unwrap_or(if is_common { "c##cdc" } else { "cdc" }).to_owned();
     if !is_common && !asked.pdbs.is_empty() {
-        return Err(CliError::usage(
+        return Err(CommandError::usage(
             "--pdbs requires the root of a container database (CDB)".to_owned(),
         ));
     }
@@ -48,10 +48,10 @@ fn setup(asked: &SetupSql) -> Result<Setup, CliError> {
 
 /// Runs `highwater oracle check`. Blocks on the database, which is acceptable because this thread
 /// has no other work.
-pub(crate) fn check(output: Output, file: &Path) -> Result<(), CliError> {
+pub(crate) fn check(output: Output, file: &Path) -> Result<(), CommandError> {
     let connector = declared(file, own_name(file))?;
     let own = own_properties(&connector.properties);
-    let usage = |problems: Vec<Problem>| CliError::usage(listed(&problems));
+    let usage = |problems: Vec<Problem>| CommandError::usage(listed(&problems));
     let given = servicenow::local_secrets().reveal(&own).map_err(usage)?;
     let settings =
         definition().parse(&given, &[]).and_then(|it| Settings::new(&it)).map_err(usage)?;

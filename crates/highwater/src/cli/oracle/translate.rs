@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
+use highwater_control::error::CommandError;
 use highwater_oracle::translation::{TranslationOptions, refused, translate};
 use serde_json::Value;
 
 use crate::cli::args::oracle::Translate;
 use crate::cli::connector::configs::{declared, own_name, read};
 use crate::cli::translation;
-use crate::error::CliError;
 use crate::output::Output;
 
-pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), CliError> {
+pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), CommandError> {
     let file = &asked.file;
     let mut old = declared(file, own_name(file))?;
     old.properties.insert("name".to_owned(), old.name.clone());
@@ -20,13 +20,16 @@ pub(crate) fn run(output: Output, asked: &Translate) -> Result<(), CliError> {
         &old.properties,
         &TranslationOptions { offsets, accepts_forms: asked.accept_forms },
     )
-    .map_err(|why| CliError::usage(format!("{} cannot be translated: {why}", file.display())))?;
+    .map_err(|why| {
+        CommandError::usage(format!("{} cannot be translated: {why}", file.display()))
+    })?;
     translation::print(new.config.get("name").unwrap_or(&old.name), &new)?;
     translation::report(output, &old.properties, &new);
     translation::complete("ORACLE_TRANSLATION_INCOMPLETE", &new, refused(&new))
 }
 
-fn offsets(file: &Path) -> Result<Value, CliError> {
-    serde_json::from_str(&read(file)?)
-        .map_err(|error| CliError::usage(format!("{} is not valid JSON: {error}", file.display())))
+fn offsets(file: &Path) -> Result<Value, CommandError> {
+    serde_json::from_str(&read(file)?).map_err(|error| {
+        CommandError::usage(format!("{} is not valid JSON: {error}", file.display()))
+    })
 }

@@ -6,15 +6,16 @@ pub(crate) mod tail;
 mod text;
 
 use axum::http::Method;
+use highwater_control::error::CommandError;
+use highwater_control::server::stream_path;
 use serde_json::{Map, Value, json};
 
 use super::api::{Api, segment};
 use super::args::{Cli, StreamAttributes, StreamCommand};
 use super::connector::configs::read;
-use crate::error::CliError;
 use crate::output::{self, Report};
 
-pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let report = match command {
         StreamCommand::List => list(&api).await,
@@ -31,11 +32,7 @@ pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CliErr
     Ok(report?.print(cli.output)?)
 }
 
-pub(crate) fn path(name: &str) -> String {
-    format!("/services/v2/stream/{}", segment(name))
-}
-
-async fn list(api: &Api) -> Result<Report, CliError> {
+async fn list(api: &Api) -> Result<Report, CommandError> {
     let answer = api.get("/services/v2/stream").await?;
     let items = answer["response"]["items"].clone();
     let rows: Vec<Vec<String>> = items.as_array().into_iter().flatten().map(row).collect();
@@ -64,8 +61,8 @@ fn reads(source: &Value) -> String {
     }
 }
 
-async fn show(api: &Api, name: &str) -> Result<Report, CliError> {
-    let resource = api.get(&path(name)).await?["response"].clone();
+async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
+    let resource = api.get(&stream_path(name)).await?["response"].clone();
     let status = api.get(&format!("/highwater/v1/streams/{}", segment(name))).await?;
     let document = json!({ "resource": resource, "status": status });
     let mut facts = vec![
@@ -107,23 +104,27 @@ fn held(edges: &Value) -> String {
     }
 }
 
-async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CliError> {
+async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CommandError> {
     let (name, body) = (&given.name, Value::from(attributes(given)?));
     if body.get("source").is_none() {
-        return Err(CliError::usage("the stream has no source")
+        return Err(CommandError::usage("the stream has no source")
             .remedy("add --trail TRAIL, or --topic TOPIC --partition N"));
     }
-    let answer = api.call(Method::POST, &path(name), Some(&body)).await?;
+    let answer = api.call(Method::POST, &stream_path(name), Some(&body)).await?;
     let source = reads(&answer["response"]["source"]);
     let done = format!("created, reads {source}; follow it with `highwater stream tail {name}`");
     Ok(stored(name, &done, &answer))
 }
 
-async fn patch(api: &Api, given: &StreamAttributes, unset: &[String]) -> Result<Report, CliError> {
+async fn patch(
+    api: &Api,
+    given: &StreamAttributes,
+    unset: &[String],
+) -> Result<Report, CommandError> {
     let mut body = attributes(given)?;
     let current = match unset.is_empty() {
         true => Value::Null,
-        false => api.get(&path(&given.name)).await?["response"].take(),
+        false => api.get(&stream_path(&given.name)).await?["response"].take(),
     };
     for path in unset {
         if current.pointer(&format!("/{}", path.replace('.', "/"))).is_none() {
@@ -134,7 +135,7 @@ async fn patch(api: &Api, given: &StreamAttributes, unset: &[String]) -> Result<
         set_at(&mut body, &format!("{path}=null"))?;
     }
     if body.is_empty() {
-        return Err(CliError::usage("no attribute to change was specified")
+        return Err(CommandError::usage("no attribute to change was specified")
             .remedy("add --set PATH=VALUE or --unset PATH"));
     }
     if given.trail.is_some() || given.topic.is_some() {
@@ -145,7 +146,7 @@ async fn patch(api: &Api, given: &StreamAttributes, unset: &[String]) -> Result<
                 .map(|source| source.entry(member).or_insert(Value::Null));
         }
     }
-    let answer = api.call(Method::PATCH, &path(&given.name), Some(&body.into())).await?;
+    let answer = api.call(Method::PATCH, &stream_path(&given.name), Some(&body.into())).await?;
     Ok(stored(&given.name, "changed", &answer))
 }
 
@@ -164,19 +165,19 @@ fn stored(name: &str, done: &str, answer: &Value) -> Report {
 
 /// Builds the stream attributes to send to the server. Reads the attributes file, if one is given,
 /// and applies the command-line flags on top.
-fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CliError> {
+fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CommandError> {
     let body = match &given.file {
         None => json!({}),
         Some(file) => {
             let body: Value = serde_json::from_str(&read(file)?).map_err(|error| {
-                CliError::usage(format!("{} is not valid JSON: {error}", file.display()))
+                CommandError::usage(format!("{} is not valid JSON: {error}", file.display()))
             })?;
             // Also accept the server's response format, which wraps the attributes.
             body.get("response").cloned().unwrap_or(body)
         }
     };
     let Value::Object(mut attributes) = body else {
-        return Err(CliError::usage("the file does not contain a JSON object"));
+        return Err(CommandError::usage("the file does not contain a JSON object"));
     };
     let flags = [
         ("description", given.description.clone().map(Value::from)),
@@ -213,19 +214,20 @@ fn attributes(given: &StreamAttributes) -> Result<Map<String, Value>, CliError> 
 }
 
 /// Builds the rule of an `--include` or `--exclude` flag.
-fn rule(action: &str, filter: &str) -> Result<Value, CliError> {
+fn rule(action: &str, filter: &str) -> Result<Value, CommandError> {
     let filter = match filter.trim_start().starts_with(['{', '[']) {
-        true => serde_json::from_str(filter)
-            .map_err(|error| CliError::usage(format!("--{action} is not valid JSON: {error}")))?,
+        true => serde_json::from_str(filter).map_err(|error| {
+            CommandError::usage(format!("--{action} is not valid JSON: {error}"))
+        })?,
         false => json!({"objectNames": [filter]}),
     };
     Ok(json!({"action": action, "filter": filter}))
 }
 
 /// Applies `a.b.c=value` to the attributes, creating intermediate objects as needed.
-fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), CliError> {
+fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), CommandError> {
     let malformed = || {
-        CliError::usage(format!("--set {set} is not PATH=VALUE"))
+        CommandError::usage(format!("--set {set} is not PATH=VALUE"))
             .remedy("use the form --set encoding.json.omitNullColumnValues=true")
     };
     let (path, value) = set.split_once('=').ok_or_else(malformed)?;
@@ -245,8 +247,8 @@ fn set_at(attributes: &mut Map<String, Value>, set: &str) -> Result<(), CliError
     Ok(())
 }
 
-async fn delete(api: &Api, name: &str) -> Result<Report, CliError> {
-    api.call(Method::DELETE, &path(name), None).await?;
+async fn delete(api: &Api, name: &str) -> Result<Report, CommandError> {
+    api.call(Method::DELETE, &stream_path(name), None).await?;
     let done = "deleted; the topic and its records are kept";
     let document = json!({ "stream": name, "done": done });
     Ok(Report::new(document, format!("stream {name}: {done}")))
@@ -259,7 +261,7 @@ mod tests {
     use super::*;
     use crate::cli::args::Command;
 
-    fn body(flags: &[&str]) -> Result<Value, CliError> {
+    fn body(flags: &[&str]) -> Result<Value, CommandError> {
         let arguments = ["highwater", "stream", "create", "shop"];
         let cli = Cli::try_parse_from(arguments.iter().chain(flags)).unwrap();
         let Command::Stream { command: StreamCommand::Create(given) } = cli.command else {
@@ -286,7 +288,11 @@ mod tests {
     #[test]
     fn malformed_or_conflicting_flags_are_rejected() {
         for flags in [&["--trail", "shop", "--set", "x"], &["--trail", "a", "--set", ".=1"]] {
-            assert_eq!(body(flags).unwrap_err().exit, crate::error::Exit::Usage, "{flags:?}");
+            assert_eq!(
+                body(flags).unwrap_err().exit,
+                highwater_control::error::Exit::Usage,
+                "{flags:?}"
+            );
         }
         let both = ["highwater", "stream", "create", "x", "--trail", "a", "--topic", "b"];
         assert!(Cli::try_parse_from(both).is_err());

@@ -6,6 +6,7 @@
 //! After an outage of length H, a consumer needs H·r/(1−r) to catch up. Here r is the source's
 //! write rate divided by the consumer's read rate.
 
+use highwater_control::error::{CommandError, Exit};
 use highwater_streams::Retention;
 use jiff::SignedDuration;
 use serde::Serialize;
@@ -13,7 +14,6 @@ use serde_json::json;
 
 use crate::cli::api::{Api, segment};
 use crate::cli::args::Objective;
-use crate::error::{CliError, Exit};
 use crate::output::{self, Report};
 
 /// An estimate of how long a consumer can be offline, and of the retention that it needs. An
@@ -119,10 +119,14 @@ fn size(bytes: f64) -> String {
     if bytes.is_finite() { format!("{:.2} GB", bytes / 1e9) } else { "unlimited size".to_owned() }
 }
 
-pub(crate) async fn run(api: &Api, name: &str, objective: &Objective) -> Result<Report, CliError> {
+pub(crate) async fn run(
+    api: &Api,
+    name: &str,
+    objective: &Objective,
+) -> Result<Report, CommandError> {
     let answer = api.get(&format!("/highwater/v1/streams/{}/retention", segment(name))).await?;
     let mut trail: Retention = serde_json::from_value(answer).map_err(|error| {
-        CliError::new(
+        CommandError::new(
             Exit::Failed,
             "MALFORMED",
             format!("invalid response from the server: {error}"),

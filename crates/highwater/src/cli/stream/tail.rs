@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::refusal;
 use highwater_net::Backoff;
 use serde_json::value::RawValue;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
@@ -14,8 +16,7 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use super::checkpoint;
 use super::text::Lines;
-use crate::cli::api::{Api, Stream, refusal, segment};
-use crate::error::{CliError, Exit};
+use crate::cli::api::{Api, Stream, segment};
 use crate::output::{self, Output};
 
 /// Delays between attempts to reconnect.
@@ -62,14 +63,14 @@ pub(crate) async fn run(
     shard: Option<&str>,
     count: Option<u64>,
     checkpoint: Option<&Path>,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     let begin = match checkpoint.map(checkpoint::load).transpose()?.flatten() {
         Some(position) => position,
         None => begin.to_owned(),
     };
     if let Some(path) = checkpoint {
         checkpoint::check(path).map_err(|error| {
-            CliError::usage(error.to_string()).remedy("specify a file in a writable folder")
+            CommandError::usage(error.to_string()).remedy("specify a file in a writable folder")
         })?;
     }
     let path = format!("/services/v2/stream/{}", segment(name));
@@ -94,14 +95,14 @@ pub(crate) async fn run(
 }
 
 impl Tail<'_> {
-    async fn connect(&self) -> Result<Socket, CliError> {
+    async fn connect(&self) -> Result<Socket, CommandError> {
         let mut path = format!("{}?begin={}", self.path, segment(&self.begin));
         path.extend(self.shard.map(|shard| format!("&shard={}", segment(shard))));
         // The connection is opened separately, so the scheme does not decide on TLS.
         let (_, server) = self.api.url.split_once("://").unwrap_or_default();
         let request = format!("ws://{server}{path}").into_client_request();
         let mut request =
-            request.map_err(|_| CliError::usage(format!("{path} is not a valid path")))?;
+            request.map_err(|_| CommandError::usage(format!("{path} is not a valid path")))?;
         request.headers_mut().extend(self.api.headers.clone());
         let stream = self.api.connect().await?;
         let config = WebSocketConfig::default()
@@ -118,7 +119,7 @@ impl Tail<'_> {
                 let body = serde_json::from_str(&text).unwrap_or_default();
                 Err(refusal(response.status(), &body, &text))
             }
-            Err(error) => Err(CliError::new(
+            Err(error) => Err(CommandError::new(
                 Exit::Unreachable,
                 "UNREACHABLE",
                 format!("cannot connect to the stream at {}{}: {error}", self.api.url, self.path),
@@ -128,7 +129,7 @@ impl Tail<'_> {
     }
 
     /// Reconnects with backoff while the server is unreachable. Any other error is returned.
-    async fn reconnect(&self) -> Result<Socket, CliError> {
+    async fn reconnect(&self) -> Result<Socket, CommandError> {
         let mut backoff = RECONNECT;
         loop {
             backoff.wait().await;
@@ -141,11 +142,11 @@ impl Tail<'_> {
 
     /// Fails if the position to resume from is still the keyword `now`. Reconnecting with `now`
     /// would silently skip the records that were written while the connection was down.
-    fn resumable(&self) -> Result<(), CliError> {
+    fn resumable(&self) -> Result<(), CommandError> {
         if self.begin != "now" {
             return Ok(());
         }
-        Err(CliError::new(
+        Err(CommandError::new(
             Exit::Unreachable,
             "POSITION_UNKNOWN",
             "the connection was lost before the first record arrived, so there is no position to resume from",
@@ -154,7 +155,7 @@ impl Tail<'_> {
         .remedy("run the command again; add --begin earliest so that no record is missed"))
     }
 
-    async fn follow(&mut self, socket: &mut Socket) -> Result<Ended, CliError> {
+    async fn follow(&mut self, socket: &mut Socket) -> Result<Ended, CommandError> {
         while let Ok(Some(Ok(message))) = tokio::time::timeout(SILENCE, socket.next()).await {
             match message {
                 Message::Text(text) if self.print(&text)? => return Ok(Ended::Enough),
@@ -177,7 +178,7 @@ impl Tail<'_> {
 
     /// Prints the records of one message. Returns true once the requested number of records has
     /// been printed.
-    fn print(&mut self, message: &str) -> Result<bool, CliError> {
+    fn print(&mut self, message: &str) -> Result<bool, CommandError> {
         let records: Vec<&RawValue> = serde_json::from_str(message).map_err(malformed)?;
         let (mut last, mut ending) = (None, None);
         for record in records {
@@ -211,8 +212,8 @@ impl Tail<'_> {
     }
 }
 
-fn malformed(error: serde_json::Error) -> CliError {
-    CliError::new(
+fn malformed(error: serde_json::Error) -> CommandError {
+    CommandError::new(
         Exit::Failed,
         "MALFORMED",
         format!("a stream message is not a JSON array: {error}"),
@@ -270,7 +271,7 @@ fn position_of(record: &RawValue) -> Option<String> {
 
 /// Returns the error in the record that the server sends before it closes a stream connection, if
 /// the error is permanent. Returns `None` for any other record.
-fn final_ending(record: &RawValue) -> Option<CliError> {
+fn final_ending(record: &RawValue) -> Option<CommandError> {
     #[derive(serde::Deserialize)]
     struct Ending {
         #[serde(rename = "close_code")]
@@ -283,7 +284,7 @@ fn final_ending(record: &RawValue) -> Option<CliError> {
         remedy: String,
     }
     let ending: Ending = serde_json::from_str(record.get()).ok()?;
-    let failure = CliError::new(Exit::Failed, &ending.code, ending.what);
+    let failure = CommandError::new(Exit::Failed, &ending.code, ending.what);
     (ending.retry == "never").then(|| failure.kept(ending.kept).remedy(ending.remedy))
 }
 

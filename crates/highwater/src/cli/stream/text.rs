@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 
+use highwater_control::text::printable;
 use serde_json::{Map, Value};
-
-use crate::record_text::printable;
 
 /// A record formatter that remembers the key columns of the tables described so far.
 #[derive(Default)]

@@ -1,20 +1,20 @@
 //! `highwater topic create`, `set`, `delete`, `hold` and `release`.
 
+use highwater_control::cluster::{Cluster, change_failure, failure, topic_missing};
+use highwater_control::error::{CommandError, Exit};
 use highwater_kafka::{ErrorCode, KafkaError, NewTopic, OffsetSpec, SettingChange, TopicSetting};
 use highwater_log::HOLD_PREFIX;
 use serde_json::json;
 
 use super::{is_internal, owner};
 use crate::cli::args::{TopicCreate, TopicDelete, TopicHold};
-use crate::error::{CliError, Exit};
-use crate::kafka::{Cluster, change_failure, failure, topic_missing};
 use crate::output::{Report, shell_word};
 
 /// A topic setting that only the embedded log has.
 const OF_THE_EMBEDDED_LOG: &str = "highwater.flush";
 
 /// Runs `topic create`.
-pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Report, CliError> {
+pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Report, CommandError> {
     let TopicCreate { topic: name, partitions, settings } = asked;
     let configs = settings.iter().map(|setting| pair(setting)).collect::<Result<_, _>>()?;
     let new = NewTopic { partitions: *partitions, configs, ..NewTopic::of_one(name) };
@@ -24,15 +24,12 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
     let made = cluster.admin.create_topic(&new).await.map_err(|error| not_made(name, &error))?;
     if !made {
         let what = format!("topic {name} already exists");
-        let error = CliError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what).remedy(show(name));
+        let error =
+            CommandError::unchanged(Exit::Refused, "LOG_TOPIC_EXISTS", what).remedy(show(name));
         // The client repeats a request whose response was lost.
         let unknown =
             "the topic did not exist when this command began, so this command may have created it";
-        return Err(if was_missing {
-            CliError { exit: Exit::Failed, ..error.kept(unknown) }
-        } else {
-            error
-        });
+        return Err(if was_missing { error.kept(unknown).exit(Exit::Failed) } else { error });
     }
     // The topic exists, even if its ID cannot be read now.
     let described = cluster.admin.describe_topic(name).await.ok().flatten();
@@ -44,7 +41,7 @@ pub(crate) async fn create(cluster: &Cluster, asked: &TopicCreate) -> Result<Rep
 
 /// Converts a Kafka error from creating a topic into a command error with a remedy. Uses the
 /// embedded log's error codes, such as `LOG_INVALID_TOPIC`.
-fn not_made(topic: &str, error: &KafkaError) -> CliError {
+fn not_made(topic: &str, error: &KafkaError) -> CommandError {
     let (code, remedy) = match error {
         error if error.is(ErrorCode::INVALID_CONFIG) => (
             "TOPIC_SETTING_REFUSED",
@@ -68,17 +65,17 @@ fn not_made(topic: &str, error: &KafkaError) -> CliError {
         _ => "",
     };
     let what = what.strip_prefix(code).map_or(what, |what| what.trim_start_matches(": "));
-    CliError::unchanged(Exit::Refused, code, what).remedy(remedy)
+    CommandError::unchanged(Exit::Refused, code, what).remedy(remedy)
 }
 
 fn show(topic: &str) -> String {
     format!("highwater topic show {}", shell_word(topic))
 }
 
-fn pair(setting: &str) -> Result<(String, String), CliError> {
+fn pair(setting: &str) -> Result<(String, String), CommandError> {
     match setting.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(CliError::usage(format!("{setting:?} is not KEY=VALUE"))
+        _ => Err(CommandError::usage(format!("{setting:?} is not KEY=VALUE"))
             .remedy("use the form retention.ms=86400000")),
     }
 }
@@ -89,7 +86,7 @@ pub(crate) async fn set(
     topic: &str,
     settings: &[String],
     unset: &[String],
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     let mut changes = Vec::with_capacity(settings.len() + unset.len());
     for setting in settings {
         let (name, value) = pair(setting)?;
@@ -102,14 +99,14 @@ pub(crate) async fn set(
 }
 
 /// Runs `topic hold`.
-pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report, CliError> {
+pub(crate) async fn hold(cluster: &Cluster, asked: &TopicHold) -> Result<Report, CommandError> {
     let TopicHold { topic, name, offset, until } = asked;
     check_holds(cluster, topic).await?;
     let offsets = if offset.is_empty() { starts(cluster, topic).await? } else { offset.clone() };
     let mut text = offsets.join(" ");
     if let Some(until) = until {
         let time: jiff::Timestamp = until.parse().map_err(|_| {
-            CliError::usage(format!("--until {until:?} is not a valid timestamp"))
+            CommandError::usage(format!("--until {until:?} is not a valid timestamp"))
                 .remedy("use a timestamp with a time zone, such as 2026-12-01T00:00:00Z")
         })?;
         text.push_str(&format!(" until {time}"));
@@ -125,13 +122,13 @@ pub(crate) async fn release(
     cluster: &Cluster,
     topic: &str,
     name: &str,
-) -> Result<Report, CliError> {
+) -> Result<Report, CommandError> {
     check_holds(cluster, topic).await?;
     let key = format!("{HOLD_PREFIX}{name}");
     let settings = cluster.admin.topic_settings(topic).await?;
     if !settings.iter().any(|setting| setting.name == key) {
         let what = format!("topic {topic} has no hold {name}");
-        return Err(CliError::unchanged(Exit::NotFound, "HOLD_NOT_FOUND", what)
+        return Err(CommandError::unchanged(Exit::NotFound, "HOLD_NOT_FOUND", what)
             .remedy(format!("highwater topic show {topic}")));
     }
     let change = [SettingChange { name: key, value: None }];
@@ -140,13 +137,13 @@ pub(crate) async fn release(
 }
 
 /// Runs `topic delete`.
-pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Report, CliError> {
+pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Report, CommandError> {
     let topic = &asked.topic;
     let described = cluster.admin.describe_topic(topic).await?;
     let Some(described) = described else {
         return Err(topic_missing(topic, cluster.reader.bootstrap()));
     };
-    let refused = |code, what: String| CliError::unchanged(Exit::Refused, code, what);
+    let refused = |code, what: String| CommandError::unchanged(Exit::Refused, code, what);
     if is_internal(&described) {
         let what = format!("topic {topic} is an internal topic of the server or the cluster");
         return Err(refused("TOPIC_INTERNAL", what)
@@ -178,7 +175,7 @@ pub(crate) async fn delete(cluster: &Cluster, asked: &TopicDelete) -> Result<Rep
     Ok(Report::new(document, format!("topic {topic}: deleted")))
 }
 
-fn done(topic: &str, changes: &[SettingChange], text: &str) -> Result<Report, CliError> {
+fn done(topic: &str, changes: &[SettingChange], text: &str) -> Result<Report, CommandError> {
     let changed: Vec<_> = changes
         .iter()
         .map(|change| json!({ "name": change.name, "value": change.value }))
@@ -186,12 +183,16 @@ fn done(topic: &str, changes: &[SettingChange], text: &str) -> Result<Report, Cl
     Ok(Report::new(json!({ "topic": topic, "changed": changed }), text))
 }
 
-async fn alter(cluster: &Cluster, topic: &str, changes: &[SettingChange]) -> Result<(), CliError> {
+async fn alter(
+    cluster: &Cluster,
+    topic: &str,
+    changes: &[SettingChange],
+) -> Result<(), CommandError> {
     cluster.reach().await?;
     cluster.admin.alter_topic(topic, changes).await.map_err(|error| match &error {
         KafkaError::Refused { detail, .. } if error.is(ErrorCode::INVALID_CONFIG) => {
             let what = detail.trim_start_matches(": ").to_owned();
-            CliError::unchanged(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
+            CommandError::unchanged(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
                 .remedy(format!("highwater topic show {topic} --output json lists every setting"))
         }
         error if error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
@@ -201,14 +202,14 @@ async fn alter(cluster: &Cluster, topic: &str, changes: &[SettingChange]) -> Res
     })
 }
 
-fn topic_failure(cluster: &Cluster, topic: &str, error: &KafkaError) -> CliError {
+fn topic_failure(cluster: &Cluster, topic: &str, error: &KafkaError) -> CommandError {
     let is_missing = error.is(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     if is_missing { topic_missing(topic, cluster.reader.bootstrap()) } else { failure(error) }
 }
 
 /// Fails if the cluster does not support retention holds (rule L7), because such a cluster would
 /// delete the held records.
-async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CliError> {
+async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CommandError> {
     let settings = cluster
         .admin
         .topic_settings(topic)
@@ -218,7 +219,7 @@ async fn check_holds(cluster: &Cluster, topic: &str) -> Result<(), CliError> {
         return Ok(());
     }
     let what = format!("the cluster at {} does not support holds", cluster.reader.bootstrap());
-    Err(CliError::unchanged(Exit::Refused, "HOLD_UNSUPPORTED", what)
+    Err(CommandError::unchanged(Exit::Refused, "HOLD_UNSUPPORTED", what)
         .remedy("set a long enough retention.ms instead: highwater topic set TOPIC retention.ms=…"))
 }
 
@@ -228,7 +229,7 @@ fn knows_holds(settings: &[TopicSetting]) -> bool {
 
 /// Returns each partition's log start offset as `PARTITION:OFFSET`, the format of a retention hold.
 /// A topic with one partition gives only `OFFSET`.
-async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CliError> {
+async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CommandError> {
     let partitions = cluster.partitions(topic).await?;
     let mut starts = Vec::with_capacity(partitions.len());
     for partition in &partitions {

@@ -7,6 +7,8 @@ mod read;
 use std::collections::HashMap;
 
 use futures_util::{StreamExt, stream};
+use highwater_control::cluster::{Cluster, failure, offset_spec, time_text};
+use highwater_control::error::CommandError;
 use highwater_kafka::{
     KafkaError, ListedOffset, OffsetSpec, PartitionDescription, ReadRecord, TopicDescription,
     TopicSetting, Watermarks,
@@ -16,8 +18,6 @@ use serde_json::{Value, json};
 
 use super::args::{Cli, TopicArguments, TopicCommand};
 use super::backup;
-use crate::error::CliError;
-use crate::kafka::{Cluster, failure, offset_spec, time_text};
 use crate::output::{self, Output, Report};
 
 /// Maximum number of concurrent requests to the cluster.
@@ -33,7 +33,7 @@ const MAKE_ONE: &str = "connectors create the topics that they write to; create 
 /// Topic of the connectors' configurations.
 const CONFIGS: &str = "highwater.configs";
 
-pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), CliError> {
+pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), CommandError> {
     if let TopicCommand::Restore(asked) = &arguments.command {
         return Ok(backup::restore_topic(cli, asked).await?.print(cli.output)?);
     }
@@ -59,7 +59,7 @@ pub(crate) async fn run(cli: &Cli, arguments: &TopicArguments) -> Result<(), Cli
     Ok(report?.print(cli.output)?)
 }
 
-async fn list(cluster: &Cluster, internal: bool) -> Result<Report, CliError> {
+async fn list(cluster: &Cluster, internal: bool) -> Result<Report, CommandError> {
     let mut topics = cluster.admin.topics().await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let hidden = topics.iter().filter(|topic| is_internal(topic)).count();
@@ -139,7 +139,7 @@ struct Shown<'a> {
     partitions: Vec<(PartitionDescription, Option<Watermarks>)>,
 }
 
-async fn show(cluster: &Cluster, topic: &str) -> Result<Report, CliError> {
+async fn show(cluster: &Cluster, topic: &str) -> Result<Report, CommandError> {
     let partitions = cluster.partitions(topic).await?;
     let settings = cluster.admin.topic_settings(topic).await?;
     let described = cluster.admin.describe_topic(topic).await?;
@@ -267,7 +267,7 @@ async fn offsets(
     output: Output,
     topic: &str,
     spec: OffsetSpec,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     let partitions = cluster.partitions(topic).await?;
     let found: Vec<OffsetLookup> = stream::iter(&partitions)
         .map(async |partition| {
@@ -289,7 +289,7 @@ type OffsetLookup = (i32, Result<Option<ListedOffset>, KafkaError>);
 
 /// Fails if the offset lookup of any partition failed, and names those partitions. Call it after
 /// printing the successful lookups (KIP-734).
-fn unanswered(found: &[OffsetLookup]) -> Result<(), CliError> {
+fn unanswered(found: &[OffsetLookup]) -> Result<(), CommandError> {
     let failed =
         |(partition, found): &OffsetLookup| Some((*partition, found.as_ref().err()?.clone()));
     let failed: Vec<(i32, KafkaError)> = found.iter().filter_map(failed).collect();
@@ -316,7 +316,8 @@ fn found_json((partition, found): &OffsetLookup) -> Value {
         "leader_epoch": listed.and_then(|found| found.leader_epoch),
     });
     if let Err(error) = found {
-        document["error"] = json!({"code": crate::kafka::code(error), "what": error.to_string()});
+        document["error"] =
+            json!({"code": highwater_control::cluster::code(error), "what": error.to_string()});
     }
     document
 }

@@ -2,14 +2,14 @@
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
+use highwater_control::cluster::{Cluster, offset_spec};
+use highwater_control::error::{CommandError, Exit};
 use highwater_kafka::{OffsetSpec, Watermarks};
+use highwater_reports::record_text;
 use tokio::sync::watch;
 
 use crate::cli::args::TopicRead;
-use crate::error::{CliError, Exit};
-use crate::kafka::{Cluster, offset_spec};
 use crate::output::{self, Output};
-use crate::record_text;
 
 /// Maximum size of one fetch, in bytes.
 const AT_ONCE: u32 = 1 << 20;
@@ -32,7 +32,7 @@ pub(crate) async fn run(
     cluster: &Cluster,
     output: Output,
     read: &TopicRead,
-) -> Result<(), CliError> {
+) -> Result<(), CommandError> {
     let mut places = places(cluster, read).await?;
     let mut printer = Printer { cluster, output, topic: &read.topic, left: read.max };
     for place in &mut places {
@@ -43,7 +43,7 @@ pub(crate) async fn run(
 }
 
 /// Returns the starting offset of each requested partition.
-async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>, CliError> {
+async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>, CommandError> {
     let partitions = cluster.partitions(&read.topic).await?;
     let mut wanted: Vec<i32> = partitions.iter().map(|partition| partition.index).collect();
     if let Some(partition) = read.partition {
@@ -51,13 +51,16 @@ async fn places(cluster: &Cluster, read: &TopicRead) -> Result<Vec<ReadPosition>
     }
     if wanted.is_empty() {
         let what = format!("topic {} has {} partitions", read.topic, partitions.len());
-        return Err(CliError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
+        return Err(CommandError::unchanged(Exit::NotFound, "PARTITION_NOT_FOUND", what)
             .remedy(format!("highwater topic show {} lists them", read.topic)));
     }
     if read.offset.is_some() && wanted.len() > 1 {
         let what = format!("--offset {} needs --partition", read.offset.unwrap_or_default());
-        return Err(CliError::usage(format!("{what}: the topic has {} partitions", wanted.len()))
-            .remedy("add --partition N"));
+        return Err(CommandError::usage(format!(
+            "{what}: the topic has {} partitions",
+            wanted.len()
+        ))
+        .remedy("add --partition N"));
     }
     let spec = offset_spec("--begin", &read.begin)?;
     let mut places = Vec::with_capacity(wanted.len());
@@ -83,7 +86,7 @@ async fn edge(
     topic: &str,
     partition: i32,
     spec: OffsetSpec,
-) -> Result<Option<i64>, CliError> {
+) -> Result<Option<i64>, CommandError> {
     let found = cluster.reader.list_offset(topic, partition, spec).await;
     Ok(found?.map(|found| found.offset))
 }
@@ -94,7 +97,7 @@ impl Printer<'_> {
     }
 
     /// Prints a partition's records up to, but not including, offset `end`.
-    async fn print_to(&mut self, place: &mut ReadPosition, end: i64) -> Result<(), CliError> {
+    async fn print_to(&mut self, place: &mut ReadPosition, end: i64) -> Result<(), CommandError> {
         // If the start offset is past the end, fetch it once so that the broker reports the error.
         let beyond = place.next > end;
         while !self.has_enough() && (place.next < end || beyond) {
@@ -123,7 +126,7 @@ impl Printer<'_> {
     }
 
     /// Prints new records as they arrive.
-    async fn follow(mut self, mut places: Vec<ReadPosition>) -> Result<(), CliError> {
+    async fn follow(mut self, mut places: Vec<ReadPosition>) -> Result<(), CommandError> {
         let mut edges: Vec<watch::Receiver<Watermarks>> = Vec::with_capacity(places.len());
         for place in &places {
             let watched = self.cluster.reader.watch(self.topic, place.partition).await;
@@ -140,7 +143,7 @@ impl Printer<'_> {
             let (changed, ..) = select_all(changes).await;
             if changed.is_err() {
                 let what = format!("topic {} was deleted while it was being read", self.topic);
-                return Err(CliError::new(Exit::NotFound, "TOPIC_NOT_FOUND", what));
+                return Err(CommandError::new(Exit::NotFound, "TOPIC_NOT_FOUND", what));
             }
         }
         Ok(())

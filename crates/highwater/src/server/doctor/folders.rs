@@ -3,31 +3,32 @@
 
 use std::path::{Path, PathBuf};
 
+use highwater_control::host::ALLOWED_PATHS;
 use highwater_kafka::Bootstrap;
 
-use crate::server::plugins::{Plugins, configured};
-use crate::settings::{ALLOWED_PATHS, Settings, worker_config};
+use crate::server::plugins::Registry;
+use crate::settings::{Settings, worker_config};
 
 /// Maximum number of files named in the warnings.
 const NAMED: usize = 10;
 
 /// Returns a warning for each problem with the connectors folder or the allowed paths.
-pub(crate) fn check(settings: &Settings, plugins: Plugins) -> Vec<String> {
+pub(crate) fn check(settings: &Settings, registry: &Registry) -> Vec<String> {
     let connectors =
-        settings.worker.connectors_dir().map(|folder| of_connectors(folder, settings, plugins));
+        settings.worker.connectors_dir().map(|folder| of_connectors(folder, settings, registry));
     let files = settings.allowed_paths.iter().filter_map(of_files);
     connectors.into_iter().flatten().chain(files).collect()
 }
 
 /// Checks that the connectors folder is readable and that each file has a valid configuration.
 /// Contacts neither the log nor any source.
-fn of_connectors(folder: &Path, settings: &Settings, plugins: Plugins) -> Vec<String> {
+fn of_connectors(folder: &Path, settings: &Settings, registry: &Registry) -> Vec<String> {
     let said =
         |what: String| format!("warning CONNECTOR_FILE: {what}; the server starts without it");
     let log = || Bootstrap::from(&settings.kafka_listen.to_string());
     let log = settings.apache.clone().unwrap_or_else(log);
     let config = worker_config(settings, &log, settings.http_listen);
-    let plugins = configured(plugins, settings, &log);
+    let plugins = registry.connectors(settings, &log);
     let wrong = match highwater_worker::check_connector_files(folder, plugins, &config) {
         Ok(wrong) => wrong,
         Err(error) => return vec![said(format!("{} cannot be read: {error}", folder.display()))],
@@ -68,7 +69,7 @@ mod tests {
             std::fs::write(at("highwater.toml"), text).unwrap();
             let flags =
                 ServerFlags { config: Some(at("highwater.toml")), ..ServerFlags::default() };
-            check(&settings::load(&flags).unwrap(), crate::plugins)
+            check(&settings::load(&flags).unwrap(), &Registry::new(crate::plugins))
         };
         std::fs::create_dir_all(at("data")).unwrap();
         std::fs::create_dir_all(at("files")).unwrap();

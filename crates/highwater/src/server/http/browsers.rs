@@ -10,10 +10,10 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use highwater_access::{Operation, Resource, Session};
+use highwater_reports::response::http_error;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::error::http_error;
 use crate::security::access::Denial;
 use crate::security::tickets::{LIFETIME, MAX_PER_USER, Tickets};
 

@@ -20,7 +20,10 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use highwater_console::{Authenticate, Console, redirect_browsers};
+use highwater_control::kind::Kinds;
 use highwater_log::Log;
+use highwater_reports::response::http_error;
 use highwater_streams::CloseOnRefusal;
 use highwater_worker::Worker;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -28,13 +31,10 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tower_service::Service;
 
-use super::console::{self, Console};
 use super::readiness::{Phase, Readiness};
 use super::telemetry::gauges::{self, LogGauges};
-use crate::error::http_error;
 use crate::output;
 use crate::security::origin_check::{self, Allowed};
-use crate::security::sessions::Sessions;
 use crate::security::{AccessRequest, HttpAccess, Refusal};
 use body::{BodyBudget, BufferedBody};
 use browsers::BrowserParameters;
@@ -141,15 +141,20 @@ pub(crate) fn router(
         .route("/highwater/v1/health/ready", get(move || std::future::ready(readiness.answer())))
         .fallback(async move |request: Request<Body>| gate.through(request).await)
         .layer(guard.clone());
-    let Some(ConsoleSetup { sessions, is_secure }) = console else { return api };
-    let overview = Default::default();
-    let pages = Console { api: api.clone(), access, sessions, is_secure, overview }.router();
-    pages.route_layer(guard).merge(api).layer(middleware::from_fn(console::redirect_browsers))
+    let Some(ConsoleSetup { kinds, is_secure }) = console else { return api };
+    let authenticate: Authenticate = Box::new(move |request| {
+        let (access, asking) = (Arc::clone(&access), AccessRequest::of(request));
+        Box::pin(async move { access.who(&asking).await.map_err(|denial| denial.what()) })
+    });
+    let Some(console) = Console::new(api.clone(), authenticate, &kinds, is_secure) else {
+        return api;
+    };
+    console.router().route_layer(guard).merge(api).layer(middleware::from_fn(redirect_browsers))
 }
 
-/// The session store and the TLS flag that the web console needs.
+/// The destinations and the TLS flag that the web console needs.
 pub(crate) struct ConsoleSetup {
-    pub(crate) sessions: Sessions,
+    pub(crate) kinds: Kinds,
     pub(crate) is_secure: bool,
 }
 

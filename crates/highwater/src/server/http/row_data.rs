@@ -4,17 +4,11 @@
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use highwater_access::Session;
+use highwater_access::{Session, sees_row_data};
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
+use highwater_reports::response::Verbatim;
 use serde_json::Value;
-
-use crate::security::sees_row_data;
-
-/// Marks a response that contains topic records, so that its row data is not masked. The route has
-/// already checked that the user may read the records.
-#[derive(Clone, Copy)]
-pub(crate) struct Verbatim;
 
 /// Processes the row data quoted in the strings of a JSON `document`. The data is kept if
 /// `is_shown` is true, and masked otherwise.

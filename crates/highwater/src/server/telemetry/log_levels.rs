@@ -18,6 +18,8 @@ const CRATES: &[&str] = &[
     "highwater_client",
     "highwater_config",
     "highwater_connector",
+    "highwater_console",
+    "highwater_control",
     "highwater_coordinator",
     "highwater_data",
     "highwater_database",
@@ -31,8 +33,10 @@ const CRATES: &[&str] = &[
     "highwater_net",
     "highwater_oracle",
     "highwater_oracle_driver",
+    "highwater_pipeline",
     "highwater_postgres",
     "highwater_protocol",
+    "highwater_reports",
     "highwater_servicenow",
     "highwater_sql_sink",
     "highwater_sqlserver",
@@ -43,7 +47,10 @@ const CRATES: &[&str] = &[
 ];
 
 /// Pairs of a module's logger name in an earlier release and its current logger name.
-const MOVED: [(&str, &str); 1] = [("highwater_worker::runner", "highwater_worker::task::runner")];
+const MOVED: [(&str, &str); 2] = [
+    ("highwater::server::console", "highwater_console"),
+    ("highwater_worker::runner", "highwater_worker::task::runner"),
+];
 
 /// Maximum number of loggers, including modules. Each name uses memory for as long as the server
 /// runs.

@@ -4,15 +4,15 @@
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 
+use highwater_control::error::{CommandError, Exit};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
 
 use super::log_levels::{LogLevels, env_filter};
-use crate::error::{CliError, Exit};
 use crate::settings::{LogFormat, Settings};
 
 /// Starts logging with the configured format and level. Returns a handle for changing the levels.
-pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CliError> {
+pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CommandError> {
     let lines = tracing_subscriber::fmt()
         .with_env_filter(env_filter(&settings.log_level))
         .with_writer(std::io::stderr);
@@ -29,7 +29,7 @@ pub(crate) fn start(settings: &Settings) -> Result<Arc<LogLevels>, CliError> {
             (lines.finish().try_init(), apply)
         }
     };
-    started.map_err(|error| CliError::new(Exit::Failed, "LOGGING", error.to_string()))?;
+    started.map_err(|error| CommandError::new(Exit::Failed, "LOGGING", error.to_string()))?;
     Ok(LogLevels::new(&settings.log_level, apply))
 }
 

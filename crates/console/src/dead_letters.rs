@@ -1,0 +1,144 @@
+//! The pages of dead letters.
+
+use axum::http::{Method, StatusCode};
+use axum::routing::get;
+use highwater_access::{Operation, Resource};
+use highwater_control::text::{items, plain, segment};
+use serde_json::{Value, json};
+
+use super::connector::own;
+use super::pages::records_path;
+use super::visit::{Failure, Page, Visit};
+use super::{Routes, overview};
+
+/// Number of the newest dead letters shown for each connector.
+const DEAD_LETTERS: usize = 10;
+
+/// Number of letters on a page of one sink.
+const PAGE: usize = 50;
+
+/// The REST API's limit of letters in one request.
+const MAX_LETTERS: usize = 500;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/console/dead-letters", get(dead_letters))
+        .route("/console/dead-letters/{name}", get(show).post(resolve))
+}
+
+async fn dead_letters(visit: Visit) -> Page {
+    let overview = visit.get(overview::route(&visit)).await?;
+    let mut queues = Vec::new();
+    for connector in items(&overview["connectors"]) {
+        if let Some(topic) = connector["dead_letter_topic"].as_str() {
+            let letters =
+                visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
+            queues.push(json!({
+                "connector": connector["name"],
+                "is_sink": connector["type"] == "sink",
+                "topic": topic,
+                "letters": letters,
+                "pending": connector["dead_letters"],
+            }));
+        }
+    }
+    queues.sort_by_key(|it| (items(&it["letters"]["records"]).is_empty(), plain(&it["connector"])));
+    let may_resolve = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
+    Ok(visit
+        .page("dead_letters/all.html", &json!({ "queues": queues, "may_resolve": may_resolve })))
+}
+
+/// A request for a part of a sink's letters.
+struct Listing<'a> {
+    /// The id after which the list starts, or an empty string.
+    after: &'a str,
+    limit: usize,
+    with_resolved: bool,
+}
+
+impl Listing<'_> {
+    async fn get(&self, visit: &Visit) -> Result<Value, Failure> {
+        let mut path = format!("dead-letters?limit={}&all={}", self.limit, self.with_resolved);
+        if !self.after.is_empty() {
+            path += &format!("&after={}", segment(self.after));
+        }
+        visit.get(&own(visit, &path)).await
+    }
+}
+
+/// Returns the ids of as many pending letters as one request takes.
+async fn pending_ids(visit: &Visit, after: &str) -> Result<Vec<String>, Failure> {
+    let list = Listing { after, limit: MAX_LETTERS, with_resolved: false }.get(visit).await?;
+    Ok(items(&list["dead_letters"]).iter().map(|letter| plain(&letter["id"])).collect())
+}
+
+/// Shows a sink's letters. A confirmation of all letters carries their ids, so it does not cover those
+/// that arrive later.
+async fn show(visit: Visit) -> Page {
+    let outcome = match visit.field("confirm") {
+        verb @ ("replay" | "dismiss") => {
+            json!({ "confirm": verb, "ids": pending_ids(&visit, "").await? })
+        }
+        _ => Value::Null,
+    };
+    render(&visit, StatusCode::OK, outcome).await
+}
+
+async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
+    let (after, with_resolved) = (visit.field("after"), visit.field("all") == "true");
+    let mut data = Listing { after, limit: PAGE, with_resolved }.get(visit).await?;
+    data["name"] = visit.param("name").into();
+    data["after"] = after.into();
+    data["with_resolved"] = with_resolved.into();
+    data["outcome"] = outcome;
+    Ok(visit.page_with(status, "dead_letters/sink.html", &data))
+}
+
+async fn resolve(visit: Visit) -> Page {
+    let verb = visit.field("verb");
+    if !matches!(verb, "replay" | "dismiss") {
+        return Err(visit.not_found());
+    }
+    match resolved(&visit, verb).await {
+        Ok(outcome) => render(&visit, StatusCode::OK, outcome).await,
+        Err(failure) => render(&visit, failure.status, json!({ "error": failure.error })).await,
+    }
+}
+
+/// Replays or dismisses the form's letters. The REST API would also replay a resolved letter, so a
+/// reloaded form or an old page would deliver it twice. That needs the field `again`.
+async fn resolved(visit: &Visit, verb: &str) -> Result<Value, Failure> {
+    let mut ids: Vec<_> = visit.field("ids").split_whitespace().map(str::to_owned).collect();
+    let requested = ids.len();
+    if visit.field("again").is_empty() {
+        let pending = pending_ids(visit, visit.field("previous")).await?;
+        ids.retain(|id| pending.contains(id));
+    }
+    let path = own(visit, &format!("dead-letters/{verb}"));
+    let answer = match ids.is_empty() {
+        true => Value::Null,
+        false => visit.call(Method::POST, &path, Some(json!({ "ids": ids }))).await?,
+    };
+    Ok(json!({
+        "groups": groups(items(&answer["results"])),
+        "note": answer["note"],
+        "remaining": items(&answer["remaining"]).len(),
+        "not_pending": requested - ids.len(),
+    }))
+}
+
+/// Collects the ids of the letters that have the same result.
+fn groups(results: &[Value]) -> Vec<Value> {
+    let mut groups: Vec<Value> = Vec::new();
+    for result in results {
+        let is_alike =
+            |group: &&mut Value| ["state", "detail"].iter().all(|it| group[it] == result[it]);
+        match groups.iter_mut().find(is_alike).and_then(|group| group["ids"].as_array_mut()) {
+            Some(ids) => ids.push(result["id"].clone()),
+            None => groups.push(
+                json!({ "state": result["state"], "detail": result["detail"], "ids": [result["id"]] }),
+            ),
+        }
+    }
+    groups
+}

@@ -1,0 +1,192 @@
+//! Converts between a connector's configuration and the fields of its form. No I/O.
+//!
+//! A browser does not return every value byte for byte. Each field therefore has a hidden twin with
+//! the text that it showed, and only a field that differs from its twin enters the patch.
+
+use std::collections::BTreeSet;
+
+use highwater_control::text::{is_hidden, items, segment};
+use serde_json::{Map, Value, json};
+
+use crate::visit::text;
+
+/// The keys that identify a connector, and so cannot be edited.
+const FIXED: [&str; 2] = ["name", "connector.class"];
+
+/// The keys that are edited most often, and so are shown even if they are not set.
+const PROMINENT: [&str; 2] = ["table.include.list", "column.exclude.list"];
+
+/// The masked password of a URL.
+const URL_MASK: &str = ":********@";
+
+/// The number of rows for keys that have no field.
+pub(super) const ADDED_ROWS: usize = 3;
+
+/// The length above which a value gets a text area.
+const LONG_VALUE: usize = 80;
+
+/// Undoes the line ends with which browsers submit a form.
+pub(crate) fn with_unix_newlines(text: &str) -> String {
+    text.replace("\r\n", "\n")
+}
+
+/// The changes that a form asks for.
+#[derive(Default)]
+pub(super) struct Submission {
+    pub(super) patch: Map<String, Value>,
+    /// The reasons why some input was left out of the patch.
+    pub(super) problems: Vec<String>,
+}
+
+impl Submission {
+    /// Reads a form that was rendered with the `pending` changes of a draft.
+    pub(super) fn of(fields: &Map<String, Value>, pending: &Map<String, Value>) -> Self {
+        let mut submission = Self::default();
+        for name in fields.keys() {
+            let field =
+                |kind: &str, key: &str| with_unix_newlines(text(fields, &format!("{kind}:{key}")));
+            let (key, change) = match name.split_once(':') {
+                Some(("value", key)) => {
+                    let (typed, password) = (field("value", key), field("password", key));
+                    if !password.is_empty() {
+                        (key, Some(submission.with_password(key, &typed, &password).into()))
+                    } else if typed == field("shown", key) {
+                        (key, pending.get(key).cloned())
+                    } else {
+                        (key, Some(json!(Some(typed).filter(|it| !it.is_empty()))))
+                    }
+                }
+                Some(("secret", key)) => match field("secret", key) {
+                    typed if !typed.is_empty() => (key, Some(typed.into())),
+                    _ if !field("remove", key).is_empty() => (key, Some(Value::Null)),
+                    _ => (key, pending.get(key).filter(|it| !it.is_null()).cloned()),
+                },
+                _ => continue,
+            };
+            submission.patch.extend(change.map(|value| (key.to_owned(), value)));
+        }
+        for row in 1..=ADDED_ROWS {
+            let [key, value] =
+                ["key", "value"].map(|part| text(fields, &format!("added-{part}-{row}")));
+            submission.add(key.trim(), value);
+        }
+        for key in FIXED {
+            if submission.patch.shift_remove(key).is_some() {
+                submission
+                    .problems
+                    .push(format!("{key} cannot be changed; create a new connector"));
+            }
+        }
+        submission
+    }
+
+    fn with_password(&mut self, key: &str, url: &str, password: &str) -> String {
+        if !url.contains(URL_MASK) {
+            self.problems.push(format!(
+                "{key} has no ******** to replace, so the new password was not used; type it again"
+            ));
+        }
+        let is_reference = password.starts_with("${") && password.ends_with('}');
+        let encoded = if is_reference { password.to_owned() } else { segment(password) };
+        url.replacen(URL_MASK, &format!(":{encoded}@"), 1)
+    }
+
+    fn add(&mut self, key: &str, value: &str) {
+        if key.contains(|letter: char| letter == '=' || is_hidden(letter))
+            || key.is_empty() && !value.is_empty()
+        {
+            let what = "an added setting has no valid key, and was left out because it may be a \
+                        secret; type its key and its value in separate fields";
+            self.problems.push(what.to_owned());
+        } else if !key.is_empty() {
+            self.patch.insert(key.to_owned(), value.into());
+        }
+    }
+}
+
+/// Returns the form's fields, for the worker's `plan` of the pending changes and the class's key
+/// `definitions`. The key `focus` is shown even if it is not set.
+pub(super) fn fields(plan: &Value, definitions: &Value, focus: &str) -> Vec<Value> {
+    let defined = items(definitions).iter().filter_map(|it| it["name"].as_str());
+    let stored =
+        plan["stored"].as_object().into_iter().flat_map(|all| all.keys().map(String::as_str));
+    let changed = items(&plan["changes"]).iter().filter_map(|it| it["key"].as_str());
+    let mut seen = BTreeSet::from(FIXED);
+    let keys = defined.filter(|key| !key.contains('<')).chain(stored).chain(changed);
+    let keys = keys.filter(|key| seen.insert(*key));
+    let numbered = |(index, key): (usize, &str)| {
+        let mut field = field(plan, definitions, key, key == focus);
+        field["id"] = format!("setting-{index}").into();
+        field
+    };
+    keys.enumerate().map(numbered).collect()
+}
+
+fn field(plan: &Value, definitions: &Value, key: &str, has_focus: bool) -> Value {
+    let definition = items(definitions).iter().find(|it| it["name"] == key).unwrap_or(&Value::Null);
+    let change = items(&plan["changes"]).iter().find(|it| it["key"] == key);
+    let stored = &plan["stored"][key];
+    let value = change.map_or(stored, |change| &change["after"]);
+    let problems = items(&plan["problems"]).iter().filter(|it| it["key"] == key);
+    let problems: Vec<_> = problems.map(|it| &it["message"]).collect();
+    // The value of a misspelt key may be a secret.
+    let is_misspelt = definition.is_null() && stored.is_null() && !problems.is_empty();
+    let is_password = definition["type"] == "PASSWORD";
+    let is_secret =
+        is_password || is_misspelt || items(&plan["secret_keys"]).iter().any(|it| it == key);
+    let shown = value.as_str().filter(|_| !is_misspelt).unwrap_or_default();
+    let help = definition["documentation"].as_str().unwrap_or_default();
+    json!({
+        "key": key,
+        "value": shown,
+        "default": definition["default_value"],
+        "help": help,
+        "problems": problems,
+        "has_focus": has_focus,
+        "is_main": has_focus || !stored.is_null() || change.is_some() || !problems.is_empty()
+            || PROMINENT.contains(&key)
+            || is_password && definition["importance"] == "HIGH",
+        "is_secret": is_secret,
+        "is_stored": !stored.is_null(),
+        "is_changed": change.is_some(),
+        "is_removed": change.is_some() && value.is_null(),
+        "is_multiline": is_secret && help.contains("PEM")
+            || !is_secret && (shown.contains('\n') || shown.len() > LONG_VALUE),
+        "has_escapes": shown.contains(|letter| is_hidden(letter) && !matches!(letter, '\n' | '\t')),
+        "has_url_password": shown.contains(URL_MASK) && shown.contains("://") && shown.matches("********").count() == 1,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn patch(fields: &Value, pending: &Value) -> Value {
+        Submission::of(fields.as_object().unwrap(), pending.as_object().unwrap()).patch.into()
+    }
+
+    #[test]
+    fn only_edited_fields_enter_the_patch() {
+        let fields = json!({
+            "value:a": " x\r\ny", "shown:a": " x\ny",
+            "value:b": "1\r\n2", "shown:b": "1",
+            "value:c": "", "shown:c": "1",
+            "value:d": "", "shown:d": "",
+            "secret:e": "", "secret:f": " new", "secret:g": "", "remove:g": "true",
+            "added-key-1": " h ", "added-value-1": "",
+        });
+        let expected = json!({ "b": "1\n2", "c": null, "f": " new", "g": null, "h": "" });
+        assert_eq!(patch(&fields, &json!({})), expected);
+    }
+
+    #[test]
+    fn pending_secrets_stay_until_they_are_replaced() {
+        let url = "postgres://u:********@h/d";
+        let mut fields =
+            json!({ "value:url": url, "shown:url": url, "secret:a": "", "secret:b": "" });
+        let pending = json!({ "url": "postgres://u:typed@h/d", "a": "typed", "b": null });
+        assert_eq!(patch(&fields, &pending), json!({ "url": pending["url"], "a": "typed" }));
+        fields["password:url"] = "p@ss/%".into();
+        assert_eq!(patch(&fields, &pending)["url"], "postgres://u:p%40ss%2F%25@h/d");
+    }
+}

@@ -1,0 +1,167 @@
+//! The overview page. Its cost grows with the number of connectors, so open pages share a recent rendering.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_access::{Operation, Resource, sees_row_data, sees_whole_pipelines};
+use highwater_control::text::items;
+use parking_lot::Mutex;
+use serde_json::{Map, Value, json};
+
+use super::render;
+use super::visit::{Page, Visit};
+
+/// Maximum age of the content that an automatic refresh shows. A page load always renders fresh
+/// content.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// Number of connectors above which a rendering is costly enough to be shared for twice as long.
+const MANY_CONNECTORS: usize = 100;
+
+/// The rendered overview of the whole server, for each audience.
+#[derive(Default)]
+pub(crate) struct SharedOverview(Mutex<HashMap<Audience, Rendered>>);
+
+/// The permissions that change the overview of a visitor who may describe everything.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Audience {
+    sees_row_data: bool,
+    may_create_connector: bool,
+    may_create_stream: bool,
+    may_resolve: bool,
+}
+
+impl Audience {
+    fn of(visit: &Visit) -> Self {
+        Self {
+            sees_row_data: sees_row_data(&visit.pass),
+            may_create_connector: visit.pass.allows(Operation::Create, Resource::Connector("*")),
+            may_create_stream: visit.pass.allows(Operation::Create, Resource::Stream("*")),
+            may_resolve: visit.pass.allows(Operation::ClusterAction, Resource::Cluster),
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Rendered {
+    expires: Instant,
+    html: Arc<str>,
+}
+
+/// Returns the path of the overview API to call for this user: the whole server's overview, or only
+/// the resources that the user has grants on.
+pub(super) fn route(visit: &Visit) -> &'static str {
+    if sees_server(visit) { "/highwater/v1/overview" } else { "/highwater/v1/overview/granted" }
+}
+
+pub(super) fn sees_server(visit: &Visit) -> bool {
+    visit.pass.allows(Operation::Describe, Resource::Cluster)
+}
+
+pub(super) async fn show(visit: Visit) -> Page {
+    let SharedOverview(shared) = &visit.console.overview;
+    let audience = Audience::of(&visit);
+    let wanted = visit.field("q").trim().to_lowercase();
+    let may_share =
+        || visit.field("q").is_empty() && sees_server(&visit) && sees_whole_pipelines(&visit.pass);
+    let was_shareable = may_share();
+    let recent = shared.lock().get(&audience).filter(|_| was_shareable).cloned();
+    let content = match recent.filter(|recent| visit.is_refresh && Instant::now() < recent.expires)
+    {
+        Some(recent) => recent.html,
+        None => {
+            let at = Instant::now();
+            let mut data = visit.get(route(&visit)).await?;
+            // The visitor's grants may have changed meanwhile. An empty overview prints the address
+            // that this visitor uses.
+            let is_shareable = was_shareable
+                && may_share()
+                && Audience::of(&visit) == audience
+                && !items(&data["pipelines"]).is_empty();
+            if let Some(pipelines) = data["pipelines"].as_array_mut().filter(|_| !wanted.is_empty())
+            {
+                for pipeline in pipelines {
+                    apply_filter(pipeline, &wanted);
+                }
+            }
+            data["connector_index"] = index(&data["connectors"]);
+            data["stream_index"] = index(&data["streams"]);
+            data["query"] = visit.fields.clone().into();
+            data["origin"] = visit.origin().into();
+            data["may_create_connector"] = audience.may_create_connector.into();
+            data["may_create_stream"] = audience.may_create_stream.into();
+            data["may_resolve"] = audience.may_resolve.into();
+            let Some(html) = render::html("overview/content.html", &json!({}), &data) else {
+                return Ok(render::failed());
+            };
+            let html: Arc<str> = html.into();
+            if is_shareable {
+                let is_large = items(&data["connectors"]).len() > MANY_CONNECTORS;
+                let expires = at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
+                shared.lock().insert(audience, Rendered { expires, html: Arc::clone(&html) });
+            }
+            html
+        }
+    };
+    let data = json!({ "content": &*content, "may_create": audience.may_create_connector });
+    Ok(visit.page("overview/page.html", &data))
+}
+
+/// Returns the position of each item of a list, by its name.
+fn index(list: &Value) -> Value {
+    let positions = items(list).iter().enumerate();
+    let entries =
+        positions.filter_map(|(at, item)| Some((item["name"].as_str()?.into(), at.into())));
+    entries.collect::<Map<_, _>>().into()
+}
+
+/// Applies the lower-case filter `wanted`, which is a part of a name or a whole state. Keeps only the
+/// matching sources if there are any, and otherwise moves matching readers to the front. Marks the
+/// pipeline `is_hidden` if nothing in it matches.
+fn apply_filter(pipeline: &mut Value, wanted: &str) {
+    let has_text =
+        |name: &Value| name.as_str().is_some_and(|it| it.to_lowercase().contains(wanted));
+    let matches = |step: &Value| has_text(&step["name"]) || step["state"] == wanted;
+    for side in ["sources", "readers"] {
+        if let Some(steps) = pipeline[side].as_array_mut().filter(|steps| steps.iter().any(matches))
+        {
+            if side == "sources" {
+                steps.retain(matches);
+            } else {
+                steps.sort_by_key(|step| !matches(step));
+            }
+            return;
+        }
+    }
+    let is_shown =
+        pipeline["condition"] == wanted || items(&pipeline["topics"]).iter().any(has_text);
+    pipeline["is_hidden"] = (!is_shown).into();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_keeps_the_context_of_a_matching_step() {
+        let step = |name, state| json!({ "name": name, "state": state });
+        let filtered = |wanted| {
+            let mut pipeline = json!({
+                "condition": "broken",
+                "sources": [step("East", "failed"), step("West", "idle")],
+                "topics": ["lines"],
+                "readers": [step("copy", "idle"), step("hook", "paused")],
+            });
+            apply_filter(&mut pipeline, wanted);
+            let steps = items(&pipeline["sources"]).iter().chain(items(&pipeline["readers"]));
+            let names: Vec<_> = steps.filter_map(|step| step["name"].as_str()).collect();
+            (pipeline["is_hidden"] != true).then(|| names.join(" "))
+        };
+        assert_eq!(filtered("west").as_deref(), Some("West copy hook"));
+        assert_eq!(filtered("paused").as_deref(), Some("East West hook copy"));
+        assert_eq!(filtered("line").as_deref(), Some("East West copy hook"));
+        assert_eq!(filtered("broken"), filtered("line"));
+        assert_eq!(filtered("north"), None);
+    }
+}

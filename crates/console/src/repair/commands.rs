@@ -1,0 +1,348 @@
+//! Finds the `highwater` commands and the SQL statements in the text of a remedy. No I/O.
+//!
+//! Quoted text is never searched, because remedies quote the names of tables and columns.
+
+use highwater_connector::text::ROW_DATA_HIDDEN;
+
+const PROGRAM: &str = "highwater ";
+
+/// The commands that remedies print, each with the number of names that follow it.
+const VERBS: [(&str, usize); 38] = [
+    ("connector delete", 1),
+    ("connector list", 0),
+    ("connector patch", 1),
+    ("connector plugins", 0),
+    ("connector restart", 1),
+    ("connector resume", 1),
+    ("connector show", 1),
+    ("connector skip", 1),
+    ("connector stop", 1),
+    ("connector update", 1),
+    ("dead-letters dismiss", 1),
+    ("dead-letters list", 1),
+    ("dead-letters replay", 1),
+    ("doctor", 0),
+    ("explain", 1),
+    ("offsets delete", 1),
+    ("offsets history", 1),
+    ("offsets set", 1),
+    ("offsets show", 1),
+    ("oracle resnapshot", 1),
+    ("oracle setup-sql", 0),
+    ("oracle transactions", 1),
+    ("server", 0),
+    ("snapshot", 1),
+    ("status", 0),
+    ("stream create", 1),
+    ("stream delete", 1),
+    ("stream list", 0),
+    ("stream show", 1),
+    ("topic delete", 1),
+    ("topic list", 0),
+    ("topic release", 2),
+    ("topic set", 1),
+    ("topic show", 1),
+    ("user change", 1),
+    ("user list", 0),
+    ("webhook attempts", 1),
+    ("webhook test", 1),
+];
+
+/// Without further arguments, these commands are only mentioned in a sentence.
+const NEED_ARGUMENTS: [&str; 4] =
+    ["connector patch", "connector skip", "connector update", "offsets set"];
+
+const FLAGS_WITH_VALUE: &str = "--config --file --forget-released --grant --partition --reason \
+    --remove --role --row --scn --tables --to --trail --unset --url --users-file";
+
+const SQL_VERBS: [&str; 9] =
+    ["ALTER ", "CREATE ", "DELETE ", "DROP ", "EXEC ", "GRANT ", "SELECT ", "SET ", "USE "];
+
+/// The places at which a sentence continues after a statement.
+const SQL_ENDS: [&str; 9] = [";", ")", "\n", ". ", ": ", ", then", ", or", ", and", " in the "];
+
+/// Words which show that a sentence only mentions a statement. Remedies write keywords in capitals.
+const PROSE: [&str; 7] = [" the ", " on ", " to ", " for ", " if ", " and ", " or "];
+
+#[derive(PartialEq, Eq, Debug)]
+struct Flag {
+    name: String,
+    value: String,
+}
+
+/// One `highwater` command. Its values are without their shell quotes.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Command<'a> {
+    pub(super) text: &'a str,
+    pub(super) verb: &'static str,
+    /// The connector, topic or stream that the command acts on.
+    pub(super) name: String,
+    /// `KEY=VALUE` pairs, or the tables of a snapshot.
+    pub(super) words: Vec<String>,
+    flags: Vec<Flag>,
+}
+
+/// A part of a remedy's text.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Piece<'a> {
+    pub(super) text: &'a str,
+    pub(super) kind: Kind<'a>,
+}
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Kind<'a> {
+    Prose,
+    /// Commands that are run in this order.
+    Shell(Vec<Command<'a>>),
+    /// A command in backticks. It can be copied, but MySQL also quotes names that way.
+    Quoted,
+    Sql,
+}
+
+/// A value from the start of a text, and the text after it.
+struct Parsed<'a, T> {
+    value: T,
+    rest: &'a str,
+}
+
+impl<'a> Command<'a> {
+    /// Parses the command with which `text` starts.
+    pub(super) fn starting(text: &'a str) -> Option<Self> {
+        let after = text.strip_prefix(PROGRAM)?;
+        let continues = |letter: char| letter.is_alphanumeric() || letter == '-';
+        let is_next = |verb| after.strip_prefix(verb).is_some_and(|it| !it.starts_with(continues));
+        let (verb, names) = VERBS.into_iter().find(|(verb, _)| is_next(*verb))?;
+        let mut command = Self { text, verb, name: String::new(), words: vec![], flags: vec![] };
+        let mut rest = &after[verb.len()..];
+        for _ in 0..names {
+            let name = next_word(rest).filter(|name| !name.value.starts_with("--"))?;
+            (command.name, rest) = (name.value, name.rest);
+        }
+        while let Some(word) = next_word(rest) {
+            if word.value.starts_with("--") {
+                let has_value = FLAGS_WITH_VALUE.split(' ').any(|flag| flag == word.value);
+                let value = match has_value {
+                    true => next_word(word.rest)?,
+                    false => Parsed { value: String::new(), rest: word.rest },
+                };
+                command.flags.push(Flag { name: word.value, value: value.value });
+                rest = value.rest;
+            } else if word.value.contains('=') || verb == "snapshot" && is_table(&word.value) {
+                command.words.push(word.value);
+                rest = word.rest;
+            } else {
+                break;
+            }
+        }
+        // A pair that is not one shell word would be missing from the copied command.
+        let is_cut = rest.split([' ', '\n']).nth(1).is_some_and(|word| word.contains('='));
+        let is_bare = command.words.is_empty() && command.flags.is_empty();
+        command.text = before(text, rest);
+        let is_mention = is_bare && NEED_ARGUMENTS.contains(&verb);
+        (!(is_mention || is_cut && rest.starts_with(' '))).then_some(command)
+    }
+
+    /// Returns the values of a flag. A flag that takes none has an empty one.
+    pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.flags.iter().filter(move |flag| flag.name == name).map(|flag| flag.value.as_str())
+    }
+
+    pub(super) fn value(&self, name: &'static str) -> Option<&str> {
+        self.values(name).next()
+    }
+}
+
+/// Splits a remedy into its prose and the parts that can be pasted.
+pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
+    let (mut pieces, mut prose, mut rest) = (Vec::new(), text, text);
+    while let Some(letter) = rest.chars().next() {
+        let earlier = before(text, rest);
+        let starts_word = earlier.is_empty() || earlier.ends_with([' ', '(', '\n']);
+        let found = starts_word.then(|| shell(rest).or_else(|| sql(earlier, rest))).flatten();
+        if let Some(found) = found {
+            pieces.extend([Piece { text: before(prose, rest), kind: Kind::Prose }, found.value]);
+            (prose, rest) = (found.rest, found.rest);
+            continue;
+        }
+        let is_apostrophe = letter == '\'' && earlier.ends_with(char::is_alphanumeric);
+        let unquoted = if is_apostrophe { None } else { after_quotes(rest) };
+        rest = unquoted.unwrap_or(&rest[letter.len_utf8()..]);
+    }
+    pieces.push(Piece { text: prose, kind: Kind::Prose });
+    pieces.retain(|piece| !piece.text.is_empty());
+    pieces
+}
+
+/// Returns the commands on an error code's page.
+pub(super) fn on_page(markdown: &str) -> Vec<Command<'_>> {
+    markdown
+        .match_indices(PROGRAM)
+        .filter_map(|(at, _)| Command::starting(&markdown[at..]))
+        .collect()
+}
+
+/// Returns the part of `text` that precedes its suffix `rest`.
+fn before<'a>(text: &'a str, rest: &str) -> &'a str {
+    &text[..text.len() - rest.len()]
+}
+
+fn is_table(word: &str) -> bool {
+    word.contains(|letter: char| letter == '.' || letter.is_uppercase())
+}
+
+/// Parses a space and one shell word. Rejects a word that a shell would expand.
+fn next_word(text: &str) -> Option<Parsed<'_, String>> {
+    let start = text.strip_prefix(' ')?;
+    if let Some(rest) = start.strip_prefix(ROW_DATA_HIDDEN) {
+        return Some(Parsed { value: ROW_DATA_HIDDEN.to_owned(), rest });
+    }
+    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=@,+".contains(letter);
+    let (mut value, mut rest) = (String::new(), start);
+    loop {
+        let (part, after) = if let Some(quoted) = rest.strip_prefix('\'') {
+            quoted.split_once('\'')?
+        } else if let Some(quoted) = rest.strip_prefix('"') {
+            quoted.split_once('"').filter(|(inner, _)| !inner.contains(['$', '`', '\\', '!']))?
+        } else if let Some(after) = rest.strip_prefix(r"\'") {
+            ("'", after)
+        } else {
+            let after = rest.trim_start_matches(is_plain);
+            let plain = match after.starts_with(['\'', '"', '\\']) {
+                true => before(rest, after),
+                // The final punctuation belongs to the sentence.
+                false => before(rest, after).trim_end_matches([',', '.', ':']),
+            };
+            if plain.is_empty() {
+                break;
+            }
+            rest.split_at(plain.len())
+        };
+        value.push_str(part);
+        rest = after;
+    }
+    let is_whole = rest.is_empty() || rest.starts_with([' ', '\n', ';', ',', '.', ':', ')', '`']);
+    (is_whole && rest.len() < start.len()).then_some(Parsed { value, rest })
+}
+
+/// Parses one command in backticks, or commands that semicolons separate.
+fn shell(text: &str) -> Option<Parsed<'_, Piece<'_>>> {
+    if let Some(quoted) = text.strip_prefix('`') {
+        let command = Command::starting(quoted)?;
+        let rest = quoted[command.text.len()..].strip_prefix('`')?;
+        return Some(Parsed { value: Piece { text: command.text, kind: Kind::Quoted }, rest });
+    }
+    let first = Command::starting(text)?;
+    let mut rest = &text[first.text.len()..];
+    let mut commands = vec![first];
+    while let Some(after) = rest.strip_prefix("; ")
+        && let Some(command) = Command::starting(after)
+    {
+        rest = &after[command.text.len()..];
+        commands.push(command);
+    }
+    Some(Parsed { value: Piece { text: before(text, rest), kind: Kind::Shell(commands) }, rest })
+}
+
+/// Parses statements that semicolons separate, unless they continue the SQL in `earlier`.
+fn sql<'a>(earlier: &str, text: &'a str) -> Option<Parsed<'a, Piece<'a>>> {
+    let is_sql = |letter: char| letter.is_uppercase() || letter == ')';
+    if earlier.trim_end_matches([' ', '(']).ends_with(is_sql) {
+        return None;
+    }
+    let mut rest = after_statement(text)?;
+    while let Some(after) = rest.strip_prefix(';').map(str::trim_start).and_then(after_statement) {
+        rest = after;
+    }
+    Some(Parsed { value: Piece { text: before(text, rest), kind: Kind::Sql }, rest })
+}
+
+/// Returns the text after the statement with which `text` starts.
+fn after_statement(text: &str) -> Option<&str> {
+    SQL_VERBS.iter().find(|verb| text.starts_with(**verb))?;
+    let (mut rest, mut depth) = (text, 0_usize);
+    while let Some(letter) = rest.chars().next() {
+        let starts_with_any = |texts: &[&str]| texts.iter().any(|text| rest.starts_with(*text));
+        if depth == 0 && (rest == "." || starts_with_any(&SQL_ENDS)) {
+            break;
+        }
+        if depth == 0 && starts_with_any(&PROSE) {
+            return None;
+        }
+        depth = (depth + usize::from(letter == '(')).saturating_sub(usize::from(letter == ')'));
+        rest = after_quotes(rest).unwrap_or(&rest[letter.len_utf8()..]);
+    }
+    Some(rest)
+}
+
+/// Returns the text after the quoted string or name with which `text` starts.
+fn after_quotes(text: &str) -> Option<&str> {
+    let close = match text.chars().next()? {
+        '[' => ']',
+        quote @ ('\'' | '"' | '`') => quote,
+        _ => return None,
+    };
+    let mut rest = text[1..].split_once(close)?.1;
+    // SQL doubles a quote inside quotes.
+    while let Some(inner) = rest.strip_prefix(close) {
+        rest = inner.split_once(close)?.1;
+    }
+    Some(rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::text::shell_word;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn pasted(text: &str) -> Vec<&str> {
+        let pieces = pieces(text).into_iter();
+        pieces.filter(|piece| piece.kind != Kind::Prose).map(|piece| piece.text).collect()
+    }
+
+    #[test]
+    fn commands_end_where_the_sentence_continues() {
+        let remedy = "the table's owner: GRANT A, B ON \"x;y\".t TO u, then highwater offsets set a \
+            k=a.b --reason 'a; b'. See highwater doctor to find it, or restart it (highwater connector \
+            stop a; highwater connector resume a): or `highwater topic delete T --yes`";
+        let expected = [
+            "GRANT A, B ON \"x;y\".t TO u",
+            "highwater offsets set a k=a.b --reason 'a; b'",
+            "highwater doctor",
+            "highwater connector stop a; highwater connector resume a",
+            "highwater topic delete T --yes",
+        ];
+        assert_eq!(pasted(remedy), expected);
+    }
+
+    #[test]
+    fn mentions_and_quoted_names_are_prose() {
+        for text in [
+            "use highwater offsets set to move the offset",
+            "move past it with highwater offsets set --allow-skip and reload",
+            "repair it with highwater snapshot. If it fails",
+            "grant SELECT on the table",
+            "exclude \"x; highwater connector restart a\" or [a]] highwater doctor ]",
+            "highwater connector patch a k=v x=$(id)",
+        ] {
+            assert_eq!(pasted(text), [""; 0], "{text}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(highwater_testkit::config(256))]
+
+        #[test]
+        fn a_quoted_name_is_read_back(name in "[a'\"; $é\\[`]{1,8}") {
+            let text = format!("highwater connector restart {}, then wait", shell_word(&name));
+            prop_assert_eq!(Command::starting(&text).unwrap().name, name);
+        }
+
+        #[test]
+        fn only_backticks_are_lost(text in "(highwater doctor|SET |[ '\"`\\[\\]();.é]){0,12}") {
+            let joined: String = pieces(&text).iter().map(|piece| piece.text).collect();
+            prop_assert_eq!(joined.replace('`', ""), text.replace('`', ""));
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The actions that repair a connector, and a webhook's latest attempts.
+//!
+//! `commands` finds the commands in a remedy, `offers` turns them into actions, and `markup` gives
+//! both to the templates. This file shows an action for review, and performs it.
+
+mod attempts;
+mod commands;
+pub(super) mod markup;
+mod offers;
+
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::get;
+use highwater_access::sees_row_data;
+use highwater_cdc::skip::{SKIP_ROWS, SkipList};
+use highwater_control::text::{items, plain, segment};
+use serde_json::{Map, Value, json};
+
+use super::Routes;
+use super::connector::{self, connect, own};
+use super::visit::{Failure, Page, Visit};
+use offers::{Action, Move, Setting, page_of};
+
+/// The number of stale tables that one action reads again.
+const MAX_STALE_TABLES: usize = 50;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/console/connectors/{name}/repair", get(review).post(perform))
+        .route("/console/connectors/{name}/attempts", get(attempts::show).post(attempts::test))
+}
+
+/// An action, and the error or finding whose remedy has it.
+struct Offer {
+    action: Action,
+    problem: Value,
+}
+
+fn offers_of(name: &str, problem: &Value) -> Vec<Offer> {
+    let text = |member: &str| problem[member].as_str().unwrap_or_default();
+    let actions = offers::of_remedy(name, text("code"), text("do"));
+    actions.into_iter().map(|action| Offer { action, problem: problem.clone() }).collect()
+}
+
+fn stale_snapshot(connector: &Value) -> Option<Action> {
+    let stale = items(&connector["stale_tables"]).iter().take(MAX_STALE_TABLES);
+    let tables: Vec<_> = stale.map(|entry| plain(&entry["table"])).collect();
+    (!tables.is_empty()).then_some(Action::Snapshot { tables })
+}
+
+/// Returns the button that reads a connector's stale tables again, or null if it has none.
+pub(super) fn stale_button(connector: &Value) -> Value {
+    stale_snapshot(connector).map(|action| action.json(&plain(&connector["name"]))).into()
+}
+
+/// Looks up the requested action among the connector's current remedies. The action of an error that
+/// has ended, or that another one has replaced, is therefore never performed.
+async fn requested(visit: &Visit, connector: &Value) -> Result<Offer, Failure> {
+    let name = visit.param("name");
+    let is_requested = |offer: &Offer| offer.action.id() == visit.field("action");
+    let mut offers = offers_of(name, &connector["error"]);
+    offers.extend(offers_of(name, &connector["hold"]));
+    offers.extend(stale_snapshot(connector).map(|action| Offer { action, problem: Value::Null }));
+    // The doctor logs in to every source, so it is asked last.
+    if visit.field("from") == "doctor" && !offers.iter().any(is_requested) {
+        let report = visit.get("/highwater/v1/doctor").await?;
+        let subject = format!("connector {name}");
+        let own = items(&report["findings"]).iter().filter(|it| it["subject"] == *subject);
+        offers.extend(own.flat_map(|finding| offers_of(name, finding)));
+    }
+    offers.into_iter().find(is_requested).ok_or_else(|| {
+        let what = "this action is no longer part of the connector's remedy";
+        let remedy = "read the connector's current status";
+        visit.fail(StatusCode::CONFLICT, "CONSOLE_REMEDY_STALE", what, remedy)
+    })
+}
+
+async fn review(visit: Visit) -> Page {
+    let heading = connector::heading(&visit, "status").await?;
+    match requested(&visit, &heading["connector"]).await {
+        Ok(Offer { action: Action::Move(planned), .. }) => plan(visit, planned).await,
+        Ok(offer) => Ok(show(&visit, heading, &offer, None).await),
+        Err(failure) => show_status(&visit, failure).await,
+    }
+}
+
+async fn show_status(visit: &Visit, failure: Failure) -> Page {
+    connector::render(visit, "status", failure.status, json!({ "error": failure.error })).await
+}
+
+/// Shows the plan of a move, as if the operator had entered it on the position tab.
+async fn plan(mut visit: Visit, planned: Move) -> Page {
+    let Move { to, partition, reason, placeholder } = planned;
+    let partition = (!partition.is_empty()).then(|| object(&partition).to_string());
+    let needs_input = placeholder.is_some();
+    let fields =
+        json!({ "to": to, "partition": partition, "reason": reason, "replace": placeholder });
+    visit.fields = fields.as_object().cloned().unwrap_or_default();
+    match needs_input {
+        true => connector::render(&visit, "position", StatusCode::OK, Value::Null).await,
+        false => connector::plan(&visit, None).await,
+    }
+}
+
+fn object(settings: &[Setting]) -> Value {
+    let members = settings.iter().map(|it| (it.key.clone(), Value::from(it.value.as_str())));
+    members.collect::<Map<_, _>>().into()
+}
+
+async fn show(visit: &Visit, mut data: Value, offer: &Offer, failure: Option<Failure>) -> Response {
+    if let Action::Patch { settings, .. } = &offer.action {
+        data["changes"] = changes(visit, &plain(&data["connector"]["class"]), settings).await;
+    }
+    data["action"] = offer.action.json(visit.param("name"));
+    data["problem"] = offer.problem.clone();
+    let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    data["outcome"] = json!({ "error": failure.map(|failure| failure.error) });
+    visit.page_with(status, "connector/repair.html", &data)
+}
+
+/// Describes each setting with its present value, if the visitor may see that, and its documentation.
+async fn changes(visit: &Visit, class: &str, settings: &[Setting]) -> Value {
+    let config = visit.get(&connect(visit, "config")).await.ok();
+    let keys = visit.get_part(&format!("/connector-plugins/{}/config", segment(class))).await;
+    let change = |Setting { key, value }: &Setting| {
+        let definition = items(&keys).iter().find(|definition| definition["name"] == **key);
+        json!({
+            "key": key,
+            "value": value,
+            "is_known": config.is_some(),
+            "stored": config.as_ref().map(|config| &config[key]),
+            "default": definition.map(|definition| &definition["default_value"]),
+            "help": definition.map(|definition| &definition["documentation"]),
+        })
+    };
+    settings.iter().map(change).collect()
+}
+
+async fn perform(visit: Visit) -> Page {
+    let heading = connector::heading(&visit, "status").await?;
+    let offer = match requested(&visit, &heading["connector"]).await {
+        Ok(offer) => offer,
+        Err(failure) => return show_status(&visit, failure).await,
+    };
+    let (result, next) = match &offer.action {
+        Action::Patch { settings, .. } => {
+            (patch(&visit, object(settings)).await, "status?repaired=patch")
+        }
+        Action::Skip { row, .. } => (skip(&visit, row).await, "status?repaired=skip"),
+        Action::Snapshot { tables } => {
+            let body = Some(json!({ "tables": tables }));
+            (
+                visit.call(Method::POST, &own(&visit, "snapshots"), body).await,
+                "tables?done=snapshot",
+            )
+        }
+        // The other actions have their own forms.
+        _ => return Err(visit.not_found()),
+    };
+    Ok(match result {
+        Ok(_) => Redirect::to(&page_of(visit.param("name"), next)).into_response(),
+        Err(failure) => show(&visit, heading, &offer, Some(failure)).await,
+    })
+}
+
+async fn patch(visit: &Visit, settings: Value) -> Result<Value, Failure> {
+    visit.call(Method::PATCH, &connect(visit, "config"), Some(settings)).await
+}
+
+/// Adds a row to the connector's list of skipped rows, as `highwater connector skip` does.
+async fn skip(visit: &Visit, row: &str) -> Result<Value, Failure> {
+    // Other users see a mask instead of the row and the list, and must not store that mask.
+    if !sees_row_data(&visit.pass) {
+        let (what, remedy) = ("skipping a row needs the admin role", "ask an administrator");
+        return Err(visit.fail(StatusCode::FORBIDDEN, "HTTP_NOT_ALLOWED", what, remedy));
+    }
+    let invalid = |what: &str, remedy: &str| {
+        visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy)
+    };
+    let config = visit.get(&connect(visit, "config")).await?;
+    let mut list = SkipList::parse(config[SKIP_ROWS].as_str().unwrap_or_default())
+        .map_err(|it| invalid(&format!("{} {}", it.key, it.message), "correct that key"))?;
+    list.add(row, visit.field("reason").trim())
+        .map_err(|rule| invalid(&rule, "correct the reason"))?;
+    patch(visit, json!({ SKIP_ROWS: list.text() })).await.map_err(|mut failure| {
+        if failure.error["code"] == "CONNECTOR_DECLARED" {
+            let remedy = format!("in that file, set {SKIP_ROWS} to the string {}", list.text());
+            failure.error["do"] = remedy.into();
+        }
+        failure
+    })
+}

@@ -1,0 +1,394 @@
+//! Decides which actions the console offers for a remedy. No I/O.
+//!
+//! A remedy can contain the name of a table, which anybody who can create tables chooses. A command
+//! therefore becomes an action only if it is not quoted, names the connector, and has a form that is
+//! on the error code's page. The pages are built into the binary.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use highwater_control::text::segment;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::commands::{self, Command, Kind};
+use crate::error_pages;
+
+/// The number of settings that one remedy links to.
+const MAX_KEYS: usize = 4;
+
+/// The beginnings of names in remedies that look like a connector's keys, but are not.
+const OTHER_NAMES: &str = "cleanup. group. highwater. max.message. public. retention. segment. \
+    sys. transaction.max. worker.";
+
+/// The keys of errors whose remedy mentions a password without naming its key.
+const PASSWORDS: [(&str, &str); 1] = [("CDC-5002", "cdc.database.password")];
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
+pub(super) struct Setting {
+    pub(super) key: String,
+    pub(super) value: String,
+}
+
+/// A move of the position, as the fields of the form that plans it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
+pub(super) struct Move {
+    pub(super) to: String,
+    pub(super) partition: Vec<Setting>,
+    pub(super) reason: String,
+    /// The word in `to` that the operator must replace.
+    pub(super) placeholder: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+pub(super) enum Action {
+    Restart,
+    Resume,
+    Patch {
+        settings: Vec<Setting>,
+        /// A command that must run first, and that the console cannot run.
+        first: Option<String>,
+    },
+    Skip {
+        row: String,
+        reason: String,
+    },
+    Snapshot {
+        tables: Vec<String>,
+    },
+    Move(Move),
+    /// Opens the editor, at a key if one is given.
+    Edit {
+        key: Option<String>,
+    },
+    /// Opens another page.
+    Open {
+        label: &'static str,
+        path: String,
+    },
+}
+
+impl Action {
+    /// Returns the name by which a request refers to the action. A request never carries the action
+    /// itself, so a link cannot propose a change that the remedy does not have.
+    pub(super) fn id(&self) -> String {
+        format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one(self))
+    }
+
+    fn label(&self) -> String {
+        match self {
+            Self::Restart => "Restart the connector".to_owned(),
+            Self::Resume => "Resume the connector".to_owned(),
+            Self::Patch { settings, .. } => match settings.as_slice() {
+                [.., last] if last.key == "errors.deadletterqueue.topic.name" => {
+                    "Use a dead-letter topic".to_owned()
+                }
+                // Before the ellipsis of a button, a number would look truncated.
+                [Setting { key, value }] if value.parse::<i64>().is_ok() => format!("Change {key}"),
+                [Setting { key, value }] => format!("Set {key} to {value}"),
+                [first, others @ ..] => format!("Set {} and {} more", first.key, others.len()),
+                [] => String::new(),
+            },
+            Self::Skip { .. } => "Skip this row".to_owned(),
+            Self::Snapshot { tables } => match tables.len() {
+                1 => "Snapshot the table".to_owned(),
+                count => format!("Snapshot {count} tables"),
+            },
+            Self::Move(Move { to, .. }) => match to.as_str() {
+                "snapshot" => "Plan to start over".to_owned(),
+                "none" => "Plan to delete the position".to_owned(),
+                _ => "Plan the move".to_owned(),
+            },
+            Self::Edit { key } => format!("Edit {}", key.as_deref().unwrap_or("the settings")),
+            Self::Open { label, .. } => (*label).to_owned(),
+        }
+    }
+
+    /// Returns the action as templates show it. `needs` is a member of a connector page's `may`.
+    pub(super) fn json(&self, connector: &str) -> Value {
+        let mut json = json!(self);
+        json["label"] = self.label().into();
+        json["needs"] = match self {
+            Self::Restart | Self::Resume => "operate".into(),
+            Self::Open { .. } => Value::Null,
+            _ => "administer".into(),
+        };
+        let link = match self {
+            Self::Edit { key: Some(key) } => {
+                page_of(connector, &format!("edit?focus={}", segment(key)))
+            }
+            Self::Edit { key: None } => page_of(connector, "edit"),
+            Self::Open { path, .. } => path.clone(),
+            _ => {
+                json["id"] = self.id().into();
+                page_of(connector, &format!("repair?action={}", self.id()))
+            }
+        };
+        json["link"] = link.into();
+        json
+    }
+}
+
+pub(super) fn page_of(connector: &str, tab: &str) -> String {
+    format!("/console/connectors/{}/{tab}", segment(connector))
+}
+
+/// The page of an error code, as the reference for its remedy.
+struct Reference {
+    text: &'static str,
+    commands: Vec<Command<'static>>,
+}
+
+impl Reference {
+    fn of(code: &str) -> Self {
+        let page = error_pages::all().find(|(name, _)| *name == code);
+        let text = page.map_or("", |(_, text)| text);
+        Self { text, commands: commands::on_page(text) }
+    }
+
+    fn with_verb(&self, verb: &'static str) -> impl Iterator<Item = &Command<'static>> {
+        self.commands.iter().filter(move |command| command.verb == verb)
+    }
+
+    /// Returns true if the page has the command, apart from its names and values.
+    fn has_form(&self, command: &Command<'_>) -> bool {
+        let known: Vec<_> = self.with_verb(command.verb).flat_map(form).collect();
+        self.with_verb(command.verb).next().is_some()
+            && form(command).iter().all(|part| known.contains(part))
+    }
+
+    /// Returns true if the value is a number, or is the one that the page gives for this key.
+    fn has_value(&self, Setting { key, value }: &Setting) -> bool {
+        let mut known = self.with_verb("connector patch").flat_map(|command| &command.words);
+        let pair = format!("{key}={value}");
+        value.parse::<i64>().is_ok() || !is_placeholder(value) && known.any(|word| *word == pair)
+    }
+
+    fn has_key(&self, key: &str) -> bool {
+        let forms =
+            [format!("`{key}`"), format!("`{key}="), format!(" {key}="), format!("'{key}=")];
+        forms.iter().any(|form| self.text.contains(form))
+    }
+}
+
+/// Returns the parts of a command that say what it changes. `testing/support/remedy.py` has the same
+/// rule, and checks that every remedy's commands are on their page.
+fn form(command: &Command<'_>) -> Vec<String> {
+    let keys = settings(&command.words).into_iter().map(|setting| setting.key);
+    let targets = ["--to", "--remove"].into_iter().flat_map(|flag| command.values(flag));
+    let scn = command.value("--scn").map(|_| "--scn");
+    let keys = keys.filter(|_| command.verb != "snapshot");
+    keys.chain(targets.chain(scn).map(str::to_owned)).collect()
+}
+
+fn settings(pairs: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<Setting> {
+    let setting = |pair: &str| {
+        let (key, value) = pair.split_once('=')?;
+        Some(Setting { key: key.to_owned(), value: value.to_owned() })
+    };
+    pairs.into_iter().filter_map(|pair| setting(pair.as_ref())).collect()
+}
+
+/// Returns true for a word such as `PASSWORD`, which the operator must replace.
+fn is_placeholder(word: &str) -> bool {
+    !word.is_empty() && word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_')
+}
+
+/// Returns the actions of a connector's remedy, in the order of its text.
+pub(super) fn of_remedy(connector: &str, code: &str, remedy: &str) -> Vec<Action> {
+    let reference = Reference::of(code);
+    let password =
+        PASSWORDS.iter().find(|(known, _)| *known == code && remedy.contains("password"));
+    let mut found: Vec<_> = password.map(|(_, key)| edit(key)).into_iter().collect();
+    // The remedy of an invalid configuration names any key, which its page cannot list.
+    found.extend(remedy.strip_prefix("correct ").filter(|key| is_key(key)).map(edit));
+    for piece in commands::pieces(remedy) {
+        match piece.kind {
+            Kind::Prose => found.extend(keys(piece.text, &reference).into_iter().map(edit)),
+            Kind::Shell(steps) => found.extend(of_steps(connector, &steps, &reference)),
+            Kind::Quoted | Kind::Sql => {}
+        }
+    }
+    let changes_settings =
+        |action: &Action| matches!(action, Action::Edit { .. } | Action::Patch { .. });
+    if !found.iter().any(changes_settings) && reference.with_verb("connector update").count() > 0 {
+        found.push(Action::Edit { key: None });
+    }
+    distinct(&found)
+}
+
+/// Removes repeated actions, links to keys that a button sets anyway, and links beyond the limit.
+fn distinct(found: &[Action]) -> Vec<Action> {
+    let is_set = |key: &str| {
+        found.iter().any(|action| {
+            matches!(action, Action::Patch { settings, .. } if settings.iter().any(|it| it.key == key))
+        })
+    };
+    let mut actions = Vec::new();
+    for action in found {
+        let edits = actions.iter().filter(|it| matches!(it, Action::Edit { .. })).count();
+        let is_surplus =
+            matches!(action, Action::Edit { key: Some(key) } if is_set(key) || edits >= MAX_KEYS);
+        if !is_surplus && !actions.contains(action) {
+            actions.push(action.clone());
+        }
+    }
+    actions
+}
+
+fn edit(key: &str) -> Action {
+    Action::Edit { key: Some(key.to_owned()) }
+}
+
+fn is_key(word: &str) -> bool {
+    word.contains('.')
+        && word.starts_with(|letter: char| letter.is_ascii_lowercase())
+        && word.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '.')
+        && !OTHER_NAMES.split(' ').any(|start| word.starts_with(start))
+}
+
+/// Returns the keys that a sentence names, with passwords first.
+fn keys<'a>(prose: &'a str, reference: &Reference) -> Vec<&'a str> {
+    let words =
+        prose.split([' ', '=', '(', ')']).map(|word| word.trim_end_matches([',', ';', '.', ':']));
+    let mut keys: Vec<_> = words.filter(|word| is_key(word) && reference.has_key(word)).collect();
+    keys.sort_by_key(|key| !key.ends_with("password"));
+    keys
+}
+
+/// Returns the action that begins a sequence of commands. A planned move stops and resumes the
+/// connector itself, and after a changed setting the task reports the steps that remain.
+fn of_steps(connector: &str, steps: &[Command<'_>], reference: &Reference) -> Option<Action> {
+    let first = steps.first().filter(|step| step.verb == "topic set");
+    let command = steps.iter().find(|step| !matches!(step.verb, "connector stop" | "topic set"))?;
+    let open = |label, path| Some(Action::Open { label, path });
+    match command.verb {
+        "doctor" => open("Run the doctor", "/console/doctor".to_owned()),
+        _ if command.name != connector => None,
+        // Every page of the connector has these buttons anyway.
+        "connector restart" => Some(Action::Restart),
+        "connector resume" => Some(Action::Resume),
+        // These pages explain themselves before they change anything.
+        "connector update" => Some(Action::Edit { key: None }),
+        "connector delete" => open("Delete the connector…", page_of(connector, "delete")),
+        "webhook attempts" | "webhook test" => {
+            open("Show the attempts", page_of(connector, "attempts"))
+        }
+        "dead-letters list" | "dead-letters replay" | "dead-letters dismiss" => {
+            open("Review the dead letters", format!("/console/dead-letters/{}", segment(connector)))
+        }
+        "snapshot" if command.words.iter().all(|table| is_placeholder(table)) => {
+            open("Show the tables", page_of(connector, "tables"))
+        }
+        "connector patch" if command.words.is_empty() => Some(Action::Edit { key: None }),
+        _ if !reference.has_form(command) => None,
+        "connector patch" => {
+            let settings = settings(&command.words);
+            Some(match settings.iter().find(|setting| !reference.has_value(setting)) {
+                Some(unknown) => edit(&unknown.key),
+                None => Action::Patch { settings, first: first.map(|step| step.text.to_owned()) },
+            })
+        }
+        "connector skip" => Some(Action::Skip {
+            row: command.value("--row")?.to_owned(),
+            reason: command.value("--reason")?.to_owned(),
+        }),
+        "snapshot" => Some(Action::Snapshot { tables: command.words.clone() }),
+        "offsets set" | "offsets delete" => planned_move(command).map(Action::Move),
+        _ => None,
+    }
+}
+
+/// Converts a command into the target that `--dry-run` would plan for it.
+fn planned_move(command: &Command<'_>) -> Option<Move> {
+    // A plan cannot express this flag.
+    if command.value("--forget-released").is_some() {
+        return None;
+    }
+    let scn = command.value("--scn");
+    let to = match (command.value("--to"), scn) {
+        _ if command.verb == "offsets delete" => "none".to_owned(),
+        (Some(to), _) => to.to_owned(),
+        (None, Some(scn)) => format!("resume_scn={scn} resume_rs_id=null resume_ssn=null"),
+        (None, None) => {
+            let removed = command.values("--remove").map(|field| format!("{field}=null"));
+            removed.chain(command.words.iter().cloned()).collect::<Vec<_>>().join(" ")
+        }
+    };
+    let reason = command.value("--reason").filter(|reason| !is_placeholder(reason));
+    Some(Move {
+        to,
+        partition: settings(command.values("--partition")),
+        reason: reason.unwrap_or_default().to_owned(),
+        placeholder: scn.filter(|scn| is_placeholder(scn)).map(str::to_owned),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(code: &str, remedy: &str) -> Vec<String> {
+        of_remedy("a", code, remedy).iter().map(Action::label).collect()
+    }
+
+    fn target(code: &str, remedy: &str) -> Move {
+        match of_remedy("a", code, remedy).as_slice() {
+            [Action::Move(planned)] => planned.clone(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn each_alternative_gets_an_action() {
+        let remedy = "to skip only this row: highwater connector skip a --row 0f --reason 'x y'; or, \
+            to skip such rows: highwater connector patch a errors.tolerance=all";
+        let expected = ["Skip this row", "Set errors.tolerance to all"];
+        assert_eq!(labels("PG_VALUE_UNREADABLE", remedy), expected);
+
+        let remedy = "check database.user, database.password and the server's pg_hba.conf; then \
+            highwater connector restart a";
+        let expected = ["Edit database.password", "Edit database.user", "Restart the connector"];
+        assert_eq!(labels("PG_LOGIN_REFUSED", remedy), expected);
+    }
+
+    #[test]
+    fn an_edit_of_the_offset_becomes_one_planned_move() {
+        let remedy = "highwater connector stop a; highwater offsets set a lsn=0/9 --remove commit_lsn \
+            --allow-skip --reason 'bad value'; highwater connector resume a";
+        let planned = target("PG_VALUE_UNREADABLE", remedy);
+        assert_eq!((&*planned.to, &*planned.reason), ("commit_lsn=null lsn=0/9", "bad value"));
+
+        let planned =
+            target("CDC-6003", "highwater offsets set a --scn SCN --reason TEXT --resume");
+        assert_eq!((planned.placeholder.as_deref(), &*planned.reason), (Some("SCN"), ""));
+    }
+
+    #[test]
+    fn a_setting_that_must_precede_a_move_is_offered_alone() {
+        let remedy = "highwater connector patch a snapshot.mode=initial; highwater offsets set a \
+            --to snapshot --dry-run";
+        assert_eq!(labels("PG_SLOT_MISSING", remedy), ["Set snapshot.mode to initial"]);
+    }
+
+    #[test]
+    fn a_name_cannot_add_an_action() {
+        for name in [
+            "highwater offsets set a --to snapshot",
+            "highwater connector patch a database.hostname=other",
+            "highwater connector patch b table.change.handling.mode=snapshot",
+            "\"x highwater connector restart a\"",
+            "`highwater connector restart a`",
+        ] {
+            assert_eq!(labels("PG_TABLE_CHANGED", &format!("exclude {name}; or wait")), [""; 0]);
+        }
+    }
+
+    #[test]
+    fn a_value_that_the_page_lacks_is_left_to_the_editor() {
+        for value in ["PASSWORD", "other"] {
+            let remedy = format!("highwater connector patch a connection.password={value}");
+            assert_eq!(labels("SQL_SINK_LOGIN_REFUSED", &remedy), ["Edit connection.password"]);
+        }
+    }
+}

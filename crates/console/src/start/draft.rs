@@ -1,0 +1,324 @@
+//! The choices of an unfinished guided start. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use highwater_connector::mask_connection_string;
+use highwater_control::kind::Form;
+use highwater_control::text::{items, plain};
+use highwater_pipeline::guided::PipelineRequest;
+use serde_json::{Map, Value, json};
+
+use crate::visit::text;
+
+const MASK: &str = "********";
+
+/// The name of the source's form. A form's fields are NAME_url and NAME_secret.
+const SOURCE: &str = "source";
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Step {
+    #[default]
+    Source,
+    Tables,
+    Destination,
+}
+
+impl Step {
+    pub(super) fn named(name: &str) -> Self {
+        match name {
+            "tables" => Self::Tables,
+            "destination" => Self::Destination,
+            _ => Self::Source,
+        }
+    }
+}
+
+/// Everything that was entered so far. It has no `Debug`, because it holds passwords.
+#[derive(Clone, Default)]
+pub(super) struct Draft {
+    pub(super) step: Step,
+    /// Counts the changes of the source and the selection. Checkboxes are named by position, so a
+    /// page of an earlier revision could tick the wrong column.
+    revision: u64,
+    urls: BTreeMap<String, String>,
+    secrets: BTreeMap<String, String>,
+    name: String,
+    /// The source's URL as the server has understood it, without its password.
+    source: String,
+    /// The source's product, if no column of it can be left out.
+    keeps_all_columns: Option<String>,
+    /// The source's tables. Null if they cannot be listed, and their names are typed instead.
+    catalog: Arc<Value>,
+    /// The chosen tables. `None` means all, including those that are created later.
+    tables: Option<Vec<String>>,
+    excluded_columns: Vec<String>,
+    /// The type of the destination.
+    kind: String,
+    overwrite: bool,
+}
+
+impl Draft {
+    pub(super) fn has_revision(&self, revision: &str) -> bool {
+        self.revision.to_string() == revision
+    }
+
+    pub(super) fn has_no_table(&self) -> bool {
+        self.tables.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    fn url(&self, form: &str) -> &str {
+        self.urls.get(&format!("{form}_url")).map_or("", String::as_str)
+    }
+
+    fn secret(&self, form: &str) -> &str {
+        self.secrets.get(&format!("{form}_secret")).map_or("", String::as_str)
+    }
+
+    /// Takes over the submitted form of `step`.
+    pub(super) fn read(&mut self, step: Step, fields: &Map<String, Value>, forms: &[Form]) {
+        let earlier_source = masked(self.url(SOURCE));
+        self.read_login(SOURCE, true, fields);
+        for form in forms {
+            self.read_login(form.name, form.is_database, fields);
+            form.variables.iter().for_each(|(name, _)| self.read_secret(name, fields));
+        }
+        self.step = step;
+        self.revision += u64::from(step != Step::Destination);
+        match step {
+            Step::Source if masked(self.url(SOURCE)) != earlier_source => {
+                self.name.clear();
+                self.excluded_columns.clear();
+                self.tables = None;
+                self.catalog = Arc::default();
+            }
+            Step::Source => {}
+            Step::Tables => self.read_selection(fields),
+            Step::Destination => {
+                text(fields, "kind").clone_into(&mut self.kind);
+                self.overwrite = fields.contains_key("overwrite");
+            }
+        }
+    }
+
+    /// Takes over a form's URL and secret. `is_password` tells whether the secret replaces the URL's.
+    fn read_login(&mut self, form: &str, is_password: bool, fields: &Map<String, Value>) {
+        let (field, secret) = (format!("{form}_url"), format!("{form}_secret"));
+        if fields.contains_key(&field) {
+            let has_new_password = is_password && !text(fields, &secret).is_empty();
+            let url = unmasked(text(fields, &field).trim(), self.url(form), has_new_password);
+            self.urls.insert(field, url);
+        }
+        self.read_secret(&secret, fields);
+    }
+
+    /// A page never shows a secret, so an empty field keeps its earlier value.
+    fn read_secret(&mut self, field: &str, fields: &Map<String, Value>) {
+        if fields.contains_key(&format!("forget_{field}")) {
+            self.secrets.remove(field);
+        }
+        let typed = Some(text(fields, field)).filter(|typed| !typed.is_empty());
+        self.secrets.extend(typed.map(|typed| (field.to_owned(), typed.to_owned())));
+    }
+
+    fn read_selection(&mut self, fields: &Map<String, Value>) {
+        text(fields, "name").trim().clone_into(&mut self.name);
+        let Some(catalog) = self.catalog.as_array() else {
+            let names = |field| -> Vec<String> {
+                let names = text(fields, field).split([',', '\n']).map(str::trim);
+                names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+            };
+            self.tables = Some(names("tables")).filter(|tables| !tables.is_empty());
+            self.excluded_columns = names("excluded_columns");
+            return;
+        };
+        let (mut tables, mut excluded) = (Vec::new(), Vec::new());
+        for (row, table) in catalog.iter().enumerate() {
+            if fields.contains_key(&format!("t{row}")) {
+                tables.push(plain(&table["argument"]));
+            }
+            for (at, column) in items(&table["columns"]).iter().enumerate() {
+                if column["is_key"] != true && !fields.contains_key(&format!("c{row}-{at}")) {
+                    excluded.push(plain(&column["argument"]));
+                }
+            }
+        }
+        self.tables = (tables.len() < catalog.len()).then_some(tables);
+        self.excluded_columns = excluded;
+    }
+
+    /// Takes the name and the tables from an answer of the source's route. Returns true if the
+    /// source was reached.
+    pub(super) fn learn(&mut self, answer: &Value) -> bool {
+        if let Some(name) = answer["name"].as_str() {
+            name.clone_into(&mut self.name);
+        }
+        if let Some(source) = answer["source"].as_str() {
+            source.clone_into(&mut self.source);
+            self.keeps_all_columns = answer["keeps_all_columns"].as_str().map(str::to_owned);
+        }
+        let Some(catalog) = answer.get("tables") else { return false };
+        self.catalog = Arc::new(catalog.clone());
+        true
+    }
+
+    fn chosen_tables(&self) -> impl Iterator<Item = &Value> {
+        let is_chosen = |table: &&Value| {
+            self.tables
+                .as_ref()
+                .is_none_or(|chosen| chosen.iter().any(|own| table["argument"] == *own))
+        };
+        items(&self.catalog).iter().filter(is_chosen)
+    }
+
+    /// Returns the excluded columns, without those of tables that are not captured. A column that the
+    /// list no longer has stays, so that the route reports it.
+    fn effective_exclusions(&self) -> Vec<&str> {
+        let chosen: BTreeSet<_> =
+            self.chosen_tables().map(|table| table["argument"].as_str()).collect();
+        let others = items(&self.catalog)
+            .iter()
+            .filter(|table| !chosen.contains(&table["argument"].as_str()));
+        let columns = others.flat_map(|table| items(&table["columns"]));
+        let irrelevant: BTreeSet<_> =
+            columns.filter_map(|column| column["argument"].as_str()).collect();
+        let excluded = self.excluded_columns.iter().map(String::as_str);
+        excluded.filter(|column| !irrelevant.contains(column)).collect()
+    }
+
+    /// Returns the body for the route that checks the source. The first step checks the whole
+    /// database under a free name, because it has no field that could correct a choice.
+    pub(super) fn source_request(&self) -> PipelineRequest {
+        let mut request = PipelineRequest::default();
+        request.source = self.url(SOURCE).to_owned();
+        request.password = self.secret(SOURCE).to_owned();
+        if self.step != Step::Source {
+            request.name = self.name.clone();
+            request.tables = self.tables.clone().unwrap_or_default();
+            request.exclude_columns =
+                self.effective_exclusions().into_iter().map(str::to_owned).collect();
+            request.exact = self.catalog.is_array();
+        }
+        request
+    }
+
+    /// Returns the body for the routes that check and create the pipeline.
+    pub(super) fn request(&self) -> PipelineRequest {
+        let mut request = self.source_request();
+        let destination = &mut request.destination;
+        destination.kind = Some(self.kind.clone());
+        destination.url = self.url(&self.kind).to_owned();
+        destination.secret = self.secret(&self.kind).to_owned();
+        destination.overwrite = self.overwrite;
+        destination.variables = self.secrets.clone();
+        destination.variables.retain(|field, _| !field.ends_with("_secret"));
+        request
+    }
+
+    /// Returns the data for the page of the current step. It has no secret.
+    pub(super) fn view(&self) -> Value {
+        let urls: BTreeMap<_, _> =
+            self.urls.iter().map(|(field, url)| (field, masked(url))).collect();
+        json!({
+            "revision": self.revision.to_string(),
+            "urls": urls,
+            "secrets": self.secrets.keys().collect::<Vec<_>>(),
+            "name": self.name,
+            "source": self.source,
+            "keeps_all_columns": self.keeps_all_columns,
+            "catalog": if self.step == Step::Tables { self.ticked_catalog() } else { Value::Null },
+            "tables": self.tables,
+            "excluded_columns": self.effective_exclusions(),
+            "kind": self.kind,
+            "overwrite": self.overwrite,
+        })
+    }
+
+    /// Returns the catalog with `is_ticked` on each table and column.
+    fn ticked_catalog(&self) -> Value {
+        let excluded: BTreeSet<_> = self.excluded_columns.iter().cloned().collect();
+        let mut catalog = Value::clone(&self.catalog);
+        for table in catalog.as_array_mut().into_iter().flatten() {
+            let argument = plain(&table["argument"]);
+            table["is_ticked"] =
+                self.tables.as_ref().is_none_or(|own| own.contains(&argument)).into();
+            for column in table["columns"].as_array_mut().into_iter().flatten() {
+                column["is_ticked"] = (!excluded.contains(&plain(&column["argument"]))).into();
+            }
+        }
+        catalog
+    }
+}
+
+/// Masks a URL's password, also if a mistyped scheme hides the URL's form.
+fn masked(url: &str) -> String {
+    let shown = mask_connection_string(url);
+    let has_form = shown != url || url.contains("://") || url.contains("jdbc:");
+    match url.rsplit_once('@').and_then(|(login, host)| Some((login.split_once(':')?.0, host))) {
+        Some((user, host)) if !has_form => format!("{user}:{MASK}@{host}"),
+        _ => shown,
+    }
+}
+
+/// Puts the password of the `earlier` URL back in place of its mask in the `typed` one. If the user
+/// has also typed a new password, removes the mask instead, because a URL's password would win.
+fn unmasked(typed: &str, earlier: &str, has_new_password: bool) -> String {
+    let (shown, login) = (masked(earlier), format!(":{MASK}@"));
+    if has_new_password && typed.contains(&login) {
+        return typed.replacen(&login, "@", 1);
+    } else if typed == shown {
+        return earlier.to_owned();
+    }
+    let password = shown
+        .split_once(MASK)
+        .and_then(|(before, after)| earlier.strip_prefix(before)?.strip_suffix(after));
+    // The restored password must be masked again when the URL is shown.
+    let restored = password.map(|password| typed.replacen(MASK, password, 1));
+    restored.filter(|url| masked(url) == typed).unwrap_or_else(|| typed.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn submit(draft: &mut Draft, step: Step, fields: &Value) {
+        draft.read(step, fields.as_object().unwrap(), &[]);
+    }
+
+    #[test]
+    fn a_masked_password_survives_an_edit_of_the_url_and_is_never_shown() {
+        let earlier = "postgres://u:s3cret@h/shpo";
+        let edited = "postgres://u:********@h/shop";
+        assert_eq!(unmasked(edited, earlier, false), "postgres://u:s3cret@h/shop");
+        assert_eq!(unmasked(edited, earlier, true), "postgres://u@h/shop");
+        assert_eq!(unmasked("postgres://u@h/********", earlier, false), "postgres://u@h/********");
+
+        let mut draft = Draft::default();
+        submit(
+            &mut draft,
+            Step::Source,
+            &json!({ "source_url": earlier, "source_secret": "s3cret" }),
+        );
+        submit(&mut draft, Step::Source, &json!({ "source_url": edited, "source_secret": "" }));
+        assert_eq!(json!(draft.source_request())["password"], "s3cret");
+        assert!(!draft.view().to_string().contains("s3cret"));
+    }
+
+    #[test]
+    fn only_the_unticked_columns_of_ticked_tables_are_excluded() {
+        let table = |name: &str| {
+            let column =
+                |own: &str| json!({ "argument": format!("{name}.{own}"), "is_key": own == "id" });
+            json!({ "argument": name, "columns": [column("id"), column("a"), column("b")] })
+        };
+        let mut draft = Draft::default();
+        assert!(draft.learn(&json!({ "tables": [table("s"), table("t")] })));
+        submit(&mut draft, Step::Tables, &json!({ "t0": "on", "c0-1": "on" }));
+        assert_eq!(json!(draft.source_request())["tables"], json!(["s"]));
+        assert_eq!(json!(draft.source_request())["exclude_columns"], json!(["s.b"]));
+        submit(&mut draft, Step::Tables, &json!({ "t0": "on", "t1": "on" }));
+        assert_eq!(json!(draft.source_request())["tables"], json!([]));
+        submit(&mut draft, Step::Tables, &json!({}));
+        assert!(draft.has_no_table());
+    }
+}

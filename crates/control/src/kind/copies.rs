@@ -1,0 +1,189 @@
+//! Checks a target after its sink has caught up, and reads incomplete tables again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use highwater_verify::Database;
+use http::Method;
+use serde_json::Value;
+
+use crate::connector::{Connectors, has_snapshot_rows, is_history};
+use crate::error::{CommandError, Exit};
+use crate::selection::{qualified, selected};
+use crate::server::tables::{described_tables, request_snapshots};
+use crate::server::{Server, path};
+use crate::text::{printable, shell_word};
+
+/// The result of checking whether the target database has caught up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum TargetState {
+    /// The target has every table and change.
+    Complete,
+    /// The target database was restored to an earlier state, and the sink has not yet reapplied the
+    /// missing records.
+    Behind,
+    /// The target database still lacks a requested snapshot or a recent schema change. The caller
+    /// must wait for the pipeline to catch up again, and then repeat the check.
+    Unsettled,
+}
+
+/// The check of a target after its sink has caught up.
+#[async_trait(?Send)]
+pub trait TargetCheck {
+    /// Checks that the target has reached the sink's `offset` and has all expected tables.
+    ///
+    /// If tables or the sink's checkpoint are missing, requests a snapshot. Repeated checks request
+    /// at most one snapshot.
+    async fn check(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+        source: Option<&mut Database>,
+        offset: Option<u64>,
+    ) -> Result<TargetState, CommandError>;
+}
+
+/// Returns the error for a copy that the operation cannot complete.
+pub fn incomplete(what: &str, remedy: String) -> CommandError {
+    CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
+        .kept("both connectors, which continue to run")
+        .remedy(remedy)
+}
+
+/// The reason why a copy needs a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Defect {
+    /// The table is gone.
+    Missing,
+    /// The target's checkpoint is before the sink's offset.
+    CheckpointLost,
+    /// The sink has recorded a defect. The text follows "the copy of TABLE".
+    Recorded(&'static str),
+}
+
+impl Defect {
+    const fn text(self) -> &'static str {
+        match self {
+            Self::Missing => "does not exist in the target",
+            Self::CheckpointLost => {
+                "lacks changes, because the target has lost the sink's checkpoint"
+            }
+            Self::Recorded(text) => text,
+        }
+    }
+}
+
+/// Direct access to the state that a sink has committed in its target.
+pub trait Inventory {
+    /// Returns the offset of the trail at which the sink would continue.
+    fn next_offset(&self) -> Result<u64, CommandError>;
+
+    /// Returns the defect of each incomplete table, by its name in the source.
+    fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError>;
+}
+
+/// A [`TargetCheck`] that requests one snapshot of the tables with a [`Defect`].
+pub struct Refill<'a> {
+    /// `None` if only the server can read the target.
+    inventory: Option<&'a dyn Inventory>,
+    source_config: &'a Value,
+    /// Whether a snapshot can make the tables complete. It cannot restore earlier changes or deleted rows.
+    may_refill: bool,
+    /// The tables of the requested snapshot. `None` until there is one.
+    refilled: Option<Vec<String>>,
+}
+
+impl<'a> Refill<'a> {
+    /// Creates the check. Without an `inventory`, it reads the sink's fact `tables_incomplete`.
+    pub fn new(
+        inventory: Option<&'a dyn Inventory>,
+        source_config: &'a Value,
+        sink_config: &Value,
+    ) -> Self {
+        let skipped = source_config["skipped.operations"].as_str().unwrap_or_default();
+        let is_archive =
+            is_history(sink_config) || skipped.split(',').any(|operation| operation.trim() == "d");
+        Self {
+            inventory,
+            source_config,
+            may_refill: has_snapshot_rows(source_config) && !is_archive,
+            refilled: None,
+        }
+    }
+
+    /// Returns the problem of each incomplete table, by its name in the source.
+    async fn problems(
+        &self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+        offset: Option<u64>,
+    ) -> Result<BTreeMap<String, Defect>, CommandError> {
+        let Some(inventory) = &self.inventory else {
+            let status = api.get(&path(names.sink, "/status")).await?;
+            let tables = status["tasks"][0]["highwater"]["facts"]["tables_incomplete"].as_str();
+            let tables = tables.unwrap_or_default().split_terminator(", ");
+            return Ok(tables
+                .map(|table| (table.to_owned(), Defect::Recorded("is incomplete")))
+                .collect());
+        };
+        // The sink's offset can pass its checkpoint only by a transaction marker.
+        if inventory.next_offset()? + 1 < offset.unwrap_or(0) {
+            let tables = described_tables(api, names.source).await?;
+            return Ok(tables.into_iter().map(|table| (table, Defect::CheckpointLost)).collect());
+        }
+        inventory.defects()
+    }
+}
+
+#[async_trait(?Send)]
+impl TargetCheck for Refill<'_> {
+    async fn check(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+        source: Option<&mut Database>,
+        offset: Option<u64>,
+    ) -> Result<TargetState, CommandError> {
+        let mut problems = self.problems(api, names, offset).await?;
+        if let Some(source) = source.filter(|_| !problems.is_empty()) {
+            let tables = selected(self.source_config, &source.tables().await?)?;
+            let captured: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();
+            problems.retain(|table, _| captured.contains(table));
+        }
+        // Any other problem arose after this command began.
+        problems.retain(|table, _| {
+            self.refilled.as_ref().is_none_or(|refilled| refilled.contains(table))
+        });
+        let Some((first, problem)) = problems.first_key_value() else {
+            return Ok(TargetState::Complete);
+        };
+        let what = printable(format!("the copy of {first} {}", problem.text()).as_bytes());
+        let tables: Vec<_> = problems.keys().cloned().collect();
+        if !self.may_refill || self.refilled.is_some() {
+            let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
+            let mut remedy = format!("run highwater snapshot {} {}", names.source, words.join(" "));
+            if *problem == Defect::CheckpointLost {
+                remedy = format!(
+                    "if the target is a folder, run this command on the server's machine; otherwise {remedy}"
+                );
+            }
+            return Err(incomplete(&what, printable(remedy.as_bytes())));
+        }
+        api.operator()
+            .note(&format!("{what}; reading {} of the source's tables again", tables.len()));
+        if problems.values().any(|problem| !matches!(problem, Defect::Recorded(_))) {
+            // Otherwise the sink would notice the loss only when its next commit fails.
+            api.call(Method::POST, &path(names.sink, "/restart?includeTasks=true"), None).await?;
+        }
+        match request_snapshots(api, names.source, &tables).await {
+            Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => {
+                return Err(error);
+            }
+            // The next check reports the tables that the connector has refused.
+            _ => self.refilled = Some(tables),
+        }
+        Ok(TargetState::Unsettled)
+    }
+}

@@ -1,0 +1,223 @@
+//! The stored state of a cut-over, and the steps that depend on the two databases.
+
+use std::cell::RefCell;
+
+use async_trait::async_trait;
+use highwater_verify::{CopyOptions, Listed};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Comparison, TargetCheck};
+use crate::connector::Pipeline;
+use crate::endpoint::Endpoint;
+use crate::error::{CommandError, Exit};
+use crate::operator::{Event, Operator};
+use crate::remedy::Remedy;
+use crate::text::safe;
+
+/// The error code for a cut-over that would be unsafe.
+pub const CUTOVER_REFUSED: &str = "CUTOVER_REFUSED";
+
+/// Returns the error for a cut-over that would be unsafe.
+pub fn refused(what: &str, remedy: impl Into<Remedy>) -> CommandError {
+    CommandError::unchanged(Exit::Refused, CUTOVER_REFUSED, safe(what)).remedy(remedy)
+}
+
+/// The phases of a cut-over, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Phase {
+    /// The target database has been verified, and the sink is being stopped. If the source database
+    /// changes in this phase, the sink is resumed.
+    Verified,
+    /// The sink is permanently stopped. Schema objects that would interfere with the sink's writes
+    /// may not exist in the target database yet.
+    Stopped,
+    /// `--apply-changes` lets the sink write to a target that applications may be using.
+    Applying,
+    /// The sink was resumed after a cut-over, and is stopped again. The target has not been verified
+    /// since.
+    Reopened,
+    /// The cut-over is complete, and applications may use the target database.
+    Done,
+    /// `--finish` has found the source unchanged, and is removing the pipeline.
+    Removing,
+    /// The pipeline no longer exists.
+    Removed,
+}
+
+/// The stored state of one pipeline's cut-over.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Marker {
+    /// The last phase that was reached.
+    pub phase: Phase,
+    /// The name of the sink.
+    pub sink: String,
+    /// The name of the source connector.
+    pub connector: String,
+    /// The name of the source database.
+    pub database: String,
+    /// The name of the trail.
+    pub trail: String,
+    /// The end offset of the trail topic when the target database was verified. A record at or
+    /// after this offset means that the source database has changed since.
+    pub offset: u64,
+    /// A hash of the source's large objects, if they were copied.
+    pub large_objects: Option<String>,
+    /// Whether the cut-over has ever been complete. The target's definitions are then left alone.
+    #[serde(default)]
+    pub was_done: bool,
+    /// The offset of the trail at which the sink halts in [`Phase::Applying`].
+    #[serde(default)]
+    pub until: u64,
+}
+
+impl Marker {
+    /// Returns the first state, for a target that has the trail's records before `offset`.
+    pub fn new(pipeline: &Pipeline, database: &str, offset: u64) -> Self {
+        Self {
+            phase: Phase::Verified,
+            sink: pipeline.sink.name.clone(),
+            connector: pipeline.source.name.clone(),
+            database: database.to_owned(),
+            trail: pipeline.trail(),
+            offset,
+            large_objects: None,
+            was_done: false,
+            until: 0,
+        }
+    }
+
+    /// Returns true if the cut-over has permanently stopped the sink, and the pipeline has not been
+    /// removed yet.
+    pub fn is_final(&self) -> bool {
+        (Phase::Stopped..=Phase::Removing).contains(&self.phase)
+    }
+}
+
+/// A definition that the target did not accept.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Rejected {
+    /// Its kind and name.
+    pub name: String,
+    /// Whether the applications' writes would have other effects without it.
+    pub is_essential: bool,
+}
+
+impl Rejected {
+    /// Describes a definition.
+    pub const fn new(name: String, is_essential: bool) -> Self {
+        Self { name, is_essential }
+    }
+}
+
+/// Reports a cut-over's steps, and keeps its warnings for the result.
+pub struct CutoverLog<'a> {
+    /// The operator of the cut-over.
+    pub operator: &'a dyn Operator,
+    warnings: RefCell<Vec<String>>,
+}
+
+impl<'a> CutoverLog<'a> {
+    /// Creates an empty log.
+    pub fn new(operator: &'a dyn Operator) -> Self {
+        Self { operator, warnings: RefCell::default() }
+    }
+
+    /// Reports the result of a step.
+    pub fn say(&self, step: &str, result: &str) {
+        self.operator.report(Event::StepDone { step, result });
+    }
+
+    /// Reports a warning, and keeps it.
+    pub fn warn(&self, text: &str) {
+        self.operator.warn(&safe(text));
+        self.warnings.borrow_mut().push(text.to_owned());
+    }
+
+    /// Returns the warnings so far.
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.borrow().clone()
+    }
+}
+
+/// All access of a cut-over to its source and its target. Each method must be safe to repeat.
+#[async_trait(?Send)]
+pub trait CutoverTarget {
+    /// Returns the target's URL without its password.
+    fn url(&self) -> String;
+
+    /// Returns the name of the target database.
+    fn database(&self) -> &str;
+
+    /// Takes over the part of the target's address that the stored sink decides, such as its schema.
+    fn adopt(&mut self, sink: &Value);
+
+    /// Reads the marker of every pipeline that writes to the target.
+    async fn markers(&mut self) -> Result<Vec<Marker>, CommandError>;
+
+    /// Stores a marker where the sink reads it.
+    async fn store(&self, marker: &Marker) -> Result<(), CommandError>;
+
+    /// Deletes a sink's marker, if it has one.
+    async fn remove_marker(&self, sink: &str) -> Result<(), CommandError>;
+
+    /// Logs in to the source. Returns that login, if [`Self::copies`] needs a session.
+    async fn reach_source(&mut self) -> Result<Option<Endpoint>, CommandError>;
+
+    /// Lists all tables of the source.
+    async fn source_tables(&mut self) -> Result<Vec<Listed>, CommandError>;
+
+    /// Returns the check that follows the sink's catching up.
+    fn copies<'a>(&'a mut self, pipeline: &'a Pipeline) -> Box<dyn TargetCheck + 'a>;
+
+    /// Creates the definitions that were deferred. Those that would act on the sink's writes wait
+    /// until it is stopped.
+    async fn create_definitions(
+        &self,
+        pipeline: &Pipeline,
+        is_sink_stopped: bool,
+    ) -> Result<Vec<Rejected>, CommandError>;
+
+    /// Copies what the trail lacks, such as sequences, and checks the constraints. Adds the sink's
+    /// rules to `options`. Updates the marker's hash of large objects, but does not store the marker.
+    async fn complete(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &mut CopyOptions,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError>;
+
+    /// Compares the captured ones of `all` tables with their copies.
+    async fn compare(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &CopyOptions,
+    ) -> Result<Comparison, CommandError>;
+
+    /// Returns true if a sequence of the source is ahead of its copy.
+    async fn has_sequence_moved(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &CopyOptions,
+    ) -> Result<bool, CommandError>;
+
+    /// Returns a hash of the source's large objects.
+    async fn large_objects(&mut self) -> Result<String, CommandError>;
+
+    /// Warns of definitions that the source may hide from its user.
+    async fn warn_of_hidden_definitions(&mut self, pipeline: &Pipeline)
+    -> Result<(), CommandError>;
+
+    /// Returns the statements that may let the target's user create the rejected definitions.
+    async fn grants(&mut self) -> Result<Vec<String>, CommandError>;
+
+    /// Returns the statements that stop applications from writing to the source.
+    async fn read_only_sql(&mut self, pipeline: &Pipeline) -> Result<Vec<String>, CommandError>;
+}

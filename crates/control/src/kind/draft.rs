@@ -1,0 +1,183 @@
+//! A replication that is being checked and started, as its target sees it.
+
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_verify::{Database, Listed};
+use serde_json::{Map, Value};
+
+use super::{Settings, SinkMatch, Target};
+use crate::connector::is_set;
+use crate::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use crate::error::{CommandError, Exit};
+use crate::operator::Operator;
+use crate::remedy;
+use crate::remedy::{RENAME, RETRY};
+use crate::selection::selected;
+use crate::server::findings::prerequisites_of;
+use crate::server::{Server, configs};
+use crate::text::printable;
+
+/// The error code for a target that is unsafe or unusable.
+pub const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
+
+/// Returns the error for a target that is unsafe or unusable.
+pub fn rejected(what: &str, remedy: &str) -> CommandError {
+    CommandError::unchanged(Exit::Refused, REJECTED, printable(what.as_bytes())).remedy(remedy)
+}
+
+/// Returns the error for a name that another pipeline has.
+pub fn name_taken(what: String, alternative: &str) -> CommandError {
+    CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(remedy![
+        RENAME,
+        " for a separate pipeline; or, ",
+        alternative
+    ])
+}
+
+/// The part of the source's schema that new tables get.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum SchemaLevel {
+    /// Columns and primary keys.
+    None,
+    /// Also types, generated columns and indexes.
+    Tables,
+    /// Every definition that can be copied.
+    Full,
+}
+
+impl SchemaLevel {
+    /// Returns the level's name in `--schema`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Tables => "tables",
+            Self::Full => "full",
+        }
+    }
+}
+
+/// The operator's choices for the target of a replication.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct ReplicateOptions {
+    /// Further settings of the sink.
+    pub sink_settings: Map<String, Value>,
+    /// The schema to copy. `None` keeps the default, or the choice of an earlier run.
+    pub schema: Option<SchemaLevel>,
+    /// Whether the sink may replace existing rows.
+    pub overwrite: bool,
+    /// Whether only the target's SQL is wanted.
+    pub dry_run: bool,
+    /// Whether the operation ends as soon as both connectors run.
+    pub detach: bool,
+    /// Whether the operation ends when the target has caught up.
+    pub until_caught_up: bool,
+}
+
+/// Everything that is known about a replication so far.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Draft {
+    /// The operator's choices.
+    pub options: ReplicateOptions,
+    /// Whether the server runs in the operator's own process.
+    pub is_foreground: bool,
+    /// The source database, if it can be queried.
+    pub source: Option<Endpoint>,
+    /// Whether [`Self::connect_source`] has logged in.
+    pub has_source_login: bool,
+    /// The source connector's name.
+    pub name: String,
+    /// The source connector's configuration.
+    pub source_config: Value,
+    /// The source's settings that are not defaults or stored ones.
+    pub source_given: Map<String, Value>,
+    /// The source connector's configuration before this operation.
+    pub stored_source: Option<Value>,
+    /// Whether the source connector exists with another list of tables.
+    pub has_other_tables: bool,
+    /// The tables as the operator named them. Empty if any table may be captured.
+    pub named_tables: Vec<String>,
+    /// The captured tables, if the source can be queried. Known after [`Target::examine`](super::Target::examine).
+    pub tables: Option<Vec<Listed>>,
+    /// The trail's name.
+    pub trail: String,
+    /// The sink's name.
+    pub sink: String,
+    /// The sink's configuration. Known from [`Target::check_sink`](super::Target::check_sink) on.
+    pub sink_config: Value,
+    /// The sink's configuration before this operation.
+    pub stored_sink: Option<Value>,
+}
+
+impl Draft {
+    /// Connects to the source, if it can be queried.
+    pub async fn connect_source(
+        &mut self,
+        operator: &dyn Operator,
+    ) -> Result<Option<Database>, CommandError> {
+        let Some(source) = &mut self.source else { return Ok(None) };
+        let database = source.connect(operator, STATEMENT_TIMEOUT).await?;
+        self.has_source_login = true;
+        Ok(Some(database))
+    }
+
+    /// Fills [`Self::tables`], and returns the session that listed them.
+    pub async fn list_tables(
+        &mut self,
+        operator: &dyn Operator,
+    ) -> Result<Option<Database>, CommandError> {
+        let Some(mut database) = self.connect_source(operator).await? else { return Ok(None) };
+        self.tables = Some(selected(&self.source_config, &database.tables().await?)?);
+        Ok(Some(database))
+    }
+
+    /// Returns the source settings for a sink that knows tables only by name.
+    pub fn settings_for_names(&self) -> Result<Map<String, Value>, CommandError> {
+        if !is_set(&self.source_config, FOLLOW_IDS_KEY, "true") {
+            return Ok(Map::new());
+        }
+        if self.source_given.contains_key(FOLLOW_IDS_KEY) {
+            let what = format!(
+                "with {FOLLOW_IDS_KEY}=true, the copy of a renamed table would lack its rows"
+            );
+            return Err(
+                CommandError::usage(what).remedy(format!("omit --set {FOLLOW_IDS_KEY}=true"))
+            );
+        }
+        Ok(Map::from_iter([(FOLLOW_IDS_KEY.to_owned(), "false".into())]))
+    }
+
+    /// Returns the configuration of a sink of this `class` whose URL stands for `settings`. Fails if
+    /// the stored sink has another trail or target.
+    pub fn sink_config_for(
+        &self,
+        target: &dyn Target,
+        class: &str,
+        settings: Settings,
+    ) -> Result<Map<String, Value>, CommandError> {
+        let (name, stored) = (&self.sink, self.stored_sink.as_ref());
+        if stored.is_some_and(|stored| {
+            stored["topics"] != self.trail || target.sink_match(stored) != SinkMatch::Exact
+        }) {
+            let what = format!("connector {name} already exists, with another trail or target");
+            return Err(name_taken(
+                what,
+                &format!("to replace its target: highwater connector delete {name}"),
+            ));
+        }
+        let mut config = stored.and_then(Value::as_object).cloned().unwrap_or_default();
+        config.insert("name".to_owned(), name.as_str().into());
+        config.insert("topics".to_owned(), self.trail.as_str().into());
+        config.entry("connector.class").or_insert_with(|| class.into());
+        config.extend(settings.into_iter().map(|(key, value)| (key, value.into())));
+        config.extend(self.options.sink_settings.clone());
+        Ok(config)
+    }
+
+    /// Has the server check the sink's configuration against its allow-lists and the target.
+    pub async fn validate_sink(&self, api: &dyn Server) -> Result<(), CommandError> {
+        let findings = configs::check(api, &self.sink, &self.sink_config, true).await?;
+        prerequisites_of("target", &findings.unwrap_or_default(), RETRY)
+    }
+}

@@ -1,0 +1,86 @@
+//! A destination's form in the guided start, and the values that it submits.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// An input of a form.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Field {
+    /// The label.
+    pub label: &'static str,
+    /// The text below the input. Words between backticks are shown as code.
+    pub help: &'static str,
+}
+
+impl Field {
+    /// Describes an input.
+    pub const fn new(label: &'static str, help: &'static str) -> Self {
+        Self { label, help }
+    }
+}
+
+/// The choice of one kind of destination, and its inputs.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Form {
+    /// The `type` of a request's destination.
+    pub name: &'static str,
+    /// The radio button.
+    pub choice: Field,
+    /// The input for the URL.
+    pub url: Option<Field>,
+    /// An example of the URL.
+    pub example: &'static str,
+    /// The input for the request's `secret`.
+    pub secret: Option<Field>,
+    /// Further secrets, each as the name of its variable and a label.
+    pub variables: &'static [(&'static str, &'static str)],
+    /// Whether the target is a database: its secret replaces the URL's password, and `--schema`,
+    /// `--dry-run` and `--overwrite` apply to it.
+    pub is_database: bool,
+    /// The sentence that says what a successful check has shown.
+    pub passed: &'static str,
+}
+
+impl Form {
+    /// Describes a choice without inputs.
+    pub const fn new(name: &'static str, choice: Field) -> Self {
+        Self {
+            name,
+            choice,
+            url: None,
+            example: "",
+            secret: None,
+            variables: &[],
+            is_database: false,
+            passed: "The database passed the checks, and the server accepted the destination's settings.",
+        }
+    }
+
+    /// Adds the input for the URL.
+    pub const fn with_url(mut self, url: Field, example: &'static str) -> Self {
+        self.url = Some(url);
+        self.example = example;
+        self
+    }
+}
+
+/// The destination of a requested pipeline. It has no `Debug`, because it holds secrets.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DestinationRequest {
+    /// The name of its form. The default is a stream.
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    /// Its URL.
+    pub url: String,
+    /// A database's password, or a webhook's signing secret.
+    pub secret: String,
+    /// Whether the sink may replace the rows that a database has.
+    pub overwrite: bool,
+    /// Further secrets, under the names of the command's environment variables.
+    pub variables: BTreeMap<String, String>,
+}

@@ -1,0 +1,88 @@
+//! The interface between pipelines and the kinds of destination that keep copies of tables.
+//!
+//! A [`TargetKind`] is registered once. It parses a URL into a [`Target`], which takes part in
+//! `highwater replicate`, and which supplies a [`Verifier`] and optionally a [`CutoverTarget`].
+
+mod copies;
+mod cutover;
+mod description;
+mod draft;
+mod form;
+mod registry;
+mod target;
+mod verifier;
+
+use std::sync::Arc;
+
+use highwater_connector::{AllowedPaths, SinkConnector};
+
+use crate::error::CommandError;
+use crate::host::{Host, Permission};
+use crate::login::Login;
+use crate::operator::Operator;
+
+pub use copies::{Defect, Inventory, Refill, TargetCheck, TargetState, incomplete};
+pub use cutover::{CUTOVER_REFUSED, CutoverLog, CutoverTarget, Marker, Phase, Rejected, refused};
+pub use description::{Naming, Place, Settings, dotted, literal_setting, origin, setting};
+pub use draft::{Draft, REJECTED, ReplicateOptions, SchemaLevel, name_taken, rejected};
+pub use form::{DestinationRequest, Field, Form};
+pub use registry::Kinds;
+pub use target::{SinkMatch, Target};
+pub use verifier::{Comparison, INCOMPLETE, SourceTables, Verifier, VerifyOptions, recheck_for};
+
+/// A kind of destination. No method contacts it.
+pub trait TargetKind: Send + Sync {
+    /// Returns the `kind` that the REST API reports for its sinks.
+    fn name(&self) -> &'static str;
+
+    /// Returns the start of its URLs, with the colon. A kind with an empty scheme gets the URLs
+    /// that no other kind claims.
+    fn scheme(&self) -> &'static str;
+
+    /// Returns its fields in the console's guided start.
+    fn form(&self) -> Form;
+
+    /// Returns true for the canonical class name of one of its sinks.
+    fn has_class(&self, class: &str) -> bool;
+
+    /// Returns its sink for a server, or `None` if the sink is among the server's plugins already.
+    fn connector(&self, host: &Host) -> Option<Arc<dyn SinkConnector>>;
+
+    /// Parses a URL that begins with [`Self::scheme`].
+    fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError>;
+
+    /// Returns the verifier of a stored sink's target, for use inside the server. The sink's
+    /// settings are valid, and their secrets are resolved.
+    fn stored_verifier(
+        &self,
+        sink: &str,
+        resolved: &Settings,
+        host: &Host,
+    ) -> Result<Box<dyn Verifier>, CommandError>;
+
+    /// Describes a stored sink's target, given its masked settings.
+    fn place(&self, shown: &Settings) -> Place;
+
+    /// Returns the name in the target of a source table that is read from `topic`, if it is known.
+    fn copy_name(&self, _naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {
+        Some(table.to_owned())
+    }
+
+    /// Validates the destination of a request, which must not reach the server's files or variables.
+    fn admit(
+        &self,
+        request: &DestinationRequest,
+        _allowed: &AllowedPaths,
+    ) -> Result<Login, CommandError> {
+        let url = request.url.trim();
+        let location = url.strip_prefix(self.scheme()).unwrap_or(url);
+        let target = self.target(&format!("{}{location}", self.scheme()), &())?;
+        // Only this target's own variables are taken, and never one such as HOME.
+        let permissions = target.permissions();
+        let mut variables = request.variables.clone();
+        variables.retain(|name, _| {
+            permissions.iter().any(|own| matches!(own, Permission::Variable(own) if own == name))
+        });
+        Ok(Login { url: target.url(), shown: target.url(), endpoint: None, variables })
+    }
+}

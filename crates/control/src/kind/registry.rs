@@ -1,0 +1,123 @@
+//! Finds the kind of a source or a destination, by its URL or its connector's class.
+
+use std::sync::Arc;
+
+use highwater_connector::{SourceConnector, UrlForm};
+use highwater_database::{DatabaseUrl, url_scheme};
+use highwater_verify::Engine;
+
+use super::TargetKind;
+use crate::endpoint::{Endpoint, invalid_url};
+use crate::error::CommandError;
+use crate::operator::Operator;
+
+/// The kinds of source and destination that a program has.
+#[derive(Clone, Default)]
+pub struct Kinds {
+    sources: Vec<Arc<dyn SourceConnector>>,
+    targets: Vec<Arc<dyn TargetKind>>,
+}
+
+impl Kinds {
+    /// Registers a source. It can be named by a URL if it has a [`UrlForm`].
+    pub fn add_source(&mut self, connector: Arc<dyn SourceConnector>) {
+        self.sources.push(connector);
+    }
+
+    /// Registers a destination.
+    pub fn add_target(&mut self, kind: impl TargetKind + 'static) {
+        self.targets.push(Arc::new(kind));
+    }
+
+    /// Returns the destinations in the order of their registration.
+    pub fn targets(&self) -> impl Iterator<Item = &dyn TargetKind> {
+        self.targets.iter().map(|kind| &**kind)
+    }
+
+    /// Returns the URL syntax of the source that accepts the URL's scheme.
+    pub fn source(&self, url: &str) -> Result<&'static dyn UrlForm, CommandError> {
+        let forms: Vec<_> = self.sources.iter().filter_map(|source| source.url_form()).collect();
+        let scheme = url_scheme(url);
+        forms.iter().copied().find(|form| form.schemes().contains(&scheme.as_str())).ok_or_else(
+            || {
+                let known = forms.iter().flat_map(|form| form.schemes());
+                let known =
+                    known.map(|scheme| format!("{scheme}://")).collect::<Vec<_>>().join(", ");
+                let cause = match scheme.is_empty() {
+                    // A list of properties has no scheme, and its parser knows the cause.
+                    true => (DatabaseUrl::parse(url).err())
+                        .filter(|_| DatabaseUrl::is_property_list(url))
+                        .unwrap_or_else(|| format!("it has no scheme, such as {known}")),
+                    false => format!("only {known} are supported"),
+                };
+                let syntax =
+                    forms.first().map_or("SCHEME://USER@HOST:PORT/DATABASE", |form| form.syntax());
+                invalid_url("database", &cause).remedy(format!("write it as {syntax}"))
+            },
+        )
+    }
+
+    /// Returns the SQL dialect of the source with this canonical class name, if it can be queried.
+    pub fn engine_of_class(&self, class: &str) -> Option<Engine> {
+        let form =
+            self.sources.iter().find(|source| source.classes().contains(&class))?.url_form()?;
+        match *form.schemes().first().filter(|_| form.kind().is_queryable())? {
+            "postgres" => Some(Engine::Postgres),
+            "mysql" => Some(Engine::MySql),
+            _ => None,
+        }
+    }
+
+    /// Returns the kind of the sinks with this canonical class name, if they keep copies of tables.
+    pub fn target_of_class(&self, class: &str) -> Option<Arc<dyn TargetKind>> {
+        self.targets.iter().find(|kind| kind.has_class(class)).cloned()
+    }
+
+    /// Returns the kind of a target's URL.
+    pub fn target(&self, url: &str) -> Result<&dyn TargetKind, CommandError> {
+        let matching = self.targets().filter(|kind| url.starts_with(kind.scheme()));
+        let kind = matching.max_by_key(|kind| kind.scheme().len());
+        let kind = kind.ok_or_else(|| invalid_url("target", "no destination has its scheme"))?;
+        if let Some(error) = self.unqueryable("target", url).filter(|_| kind.scheme().is_empty()) {
+            return Err(error);
+        }
+        Ok(kind)
+    }
+
+    /// Parses the URL of a source that the operation must query.
+    pub fn source_database(
+        &self,
+        url: &str,
+        operator: &dyn Operator,
+    ) -> Result<Endpoint, CommandError> {
+        if let Some(error) = self.unqueryable("source", url) {
+            return Err(error);
+        }
+        match self.target(url) {
+            Ok(kind) if !kind.form().is_database => Err(Self::read_only(kind, "source")),
+            _ => Endpoint::parse("source", url, operator),
+        }
+    }
+
+    /// Returns the error for a copy that is named where applications' own database is needed.
+    pub fn read_only(kind: &dyn TargetKind, role: &str) -> CommandError {
+        let label = kind.form().choice.label;
+        let what = format!(
+            "{label} tables cannot be the {role} of this command, because they are a read-only copy"
+        );
+        CommandError::usage(what).remedy(
+            "use them as the target of highwater replicate or highwater verify; to wait for the last \
+             changes, run highwater replicate with --until-caught-up",
+        )
+    }
+
+    fn unqueryable(&self, role: &str, url: &str) -> Option<CommandError> {
+        let kind = self.source(url).ok()?.kind();
+        let product = kind.product();
+        let cause = format!(
+            "this command does not support {product}, only PostgreSQL, MySQL and MariaDB; {product} \
+             can be the source of highwater capture and highwater replicate"
+        );
+        (!kind.is_queryable()).then(|| invalid_url(role, &cause))
+    }
+}

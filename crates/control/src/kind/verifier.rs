@@ -1,0 +1,135 @@
+//! The comparison of a source's tables with their copies.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_database::Address;
+use highwater_verify::{
+    CopyOptions, Database, Listed, Note, StreamedTarget, TableReport, compare_streamed,
+};
+use serde_json::{Map, Value};
+
+use crate::connector::Connector;
+use crate::error::CommandError;
+use crate::operator::Operator;
+
+/// The error code for tables that could not be compared.
+pub const INCOMPLETE: &str = "VERIFY_INCOMPLETE";
+
+/// The operator's choices for a comparison.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct VerifyOptions {
+    /// The source's tables, as for `--tables`. Empty means all.
+    pub tables: Vec<String>,
+    /// The source connector that must catch up first.
+    pub connector: Option<String>,
+    /// Settings that replace those of the stored sink.
+    pub sink_settings: Map<String, Value>,
+    /// The limits and rules of the comparison.
+    pub copy: CopyOptions,
+}
+
+/// The source's side of a comparison.
+#[non_exhaustive]
+pub struct SourceTables<'a> {
+    /// A session on the source.
+    pub database: Database,
+    /// The address for further sessions.
+    pub address: &'a Address,
+    /// The tables to compare.
+    pub tables: &'a [Listed],
+    /// Whether they are all the source's tables.
+    pub is_whole: bool,
+    /// The limits and rules.
+    pub options: CopyOptions,
+    /// Whether the target may lengthen the time for which a difference must last.
+    pub has_default_recheck: bool,
+}
+
+impl<'a> SourceTables<'a> {
+    /// Describes a part of a database's tables.
+    pub const fn new(
+        database: Database,
+        address: &'a Address,
+        tables: &'a [Listed],
+        options: CopyOptions,
+    ) -> Self {
+        Self { database, address, tables, is_whole: false, options, has_default_recheck: false }
+    }
+
+    /// Compares the tables with copies that can only be read whole, and that their sink commits at
+    /// this interval.
+    pub async fn compare_streamed(
+        mut self,
+        operator: &dyn Operator,
+        target: &dyn StreamedTarget,
+        commit_interval: Duration,
+    ) -> Result<Comparison, CommandError> {
+        if self.has_default_recheck {
+            self.options.base.recheck = self.options.base.recheck.max(recheck_for(commit_interval));
+        }
+        let mut progress = operator.progress();
+        let mut say = |text: &str| progress.say(text);
+        let reports =
+            compare_streamed(self.database, target, self.tables, &self.options, &mut say).await?;
+        Ok(Comparison { reports, commit_interval: Some(commit_interval), ..Comparison::default() })
+    }
+}
+
+/// Returns the time for which a difference must last if the sink commits at this interval.
+pub fn recheck_for(interval: Duration) -> Duration {
+    Duration::from_secs((2 * interval.as_secs() + 1).min(3_600))
+}
+
+/// The result of a comparison.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The result for each table.
+    pub reports: Vec<TableReport>,
+    /// The differences that rows do not show, such as a missing index.
+    pub notes: Vec<Note>,
+    /// Whether applications may write to the target.
+    pub is_cut_over: bool,
+    /// The time between the sink's commits, if it delays them.
+    pub commit_interval: Option<Duration>,
+}
+
+impl Comparison {
+    /// Returns true if there are tables, and each was confirmed to be equal (rule U7).
+    pub fn is_equal(&self) -> bool {
+        !self.reports.is_empty() && self.reports.iter().all(TableReport::is_equal)
+    }
+}
+
+/// Read access to a target. The methods are called in the order in which they are listed.
+#[async_trait(?Send)]
+pub trait Verifier {
+    /// Checks that the target can be reached. Returns false if it shows that no sink has written
+    /// it, so that no server needs to be asked. `timeout` limits each statement.
+    async fn connect(
+        &mut self,
+        _operator: &dyn Operator,
+        _timeout: Duration,
+    ) -> Result<bool, CommandError> {
+        Ok(true)
+    }
+
+    /// Returns false if a sink has the target's address, but cannot be the one that is meant.
+    fn may_be_writer(&self, _sink: &Connector) -> bool {
+        true
+    }
+
+    /// Adds the differences that the sink causes on purpose, such as converted values.
+    fn configure(&self, _sink: &Connector, _options: &mut CopyOptions) {}
+
+    /// Compares the tables, usually through [`SourceTables::compare_streamed`]. `sink` is `None` if
+    /// the pipeline is unknown.
+    async fn compare(
+        &mut self,
+        operator: &dyn Operator,
+        source: SourceTables<'_>,
+        sink: Option<&Connector>,
+    ) -> Result<Comparison, CommandError>;
+}

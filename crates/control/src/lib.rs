@@ -1,0 +1,31 @@
+//! The vocabulary that pipelines share with the systems below them and the interfaces above them.
+//! No row passes through this crate.
+//!
+//! - [`kind`]: the traits that a destination implements to take part in pipelines.
+//! - [`operator`], [`server`]: the user of an operation, and the REST API with that user's rights.
+//! - [`endpoint`], [`login`], [`cluster`]: direct access to databases and to the log.
+//! - [`connector`], [`selection`], [`host`]: stored configurations, their tables, and allow-lists.
+//! - [`error`], [`mod@remedy`], [`text`], [`units`]: errors and messages.
+//!
+//! ```
+//! use highwater_control::error::CommandError;
+//! use highwater_control::remedy::RENAME;
+//!
+//! let error = CommandError::usage("the name is taken").remedy(RENAME);
+//! assert_eq!(error.remedy, "add --name NAME");
+//! assert_eq!(error.details.remedy.form, "choose another name");
+//! ```
+
+pub mod cluster;
+pub mod connector;
+pub mod endpoint;
+pub mod error;
+pub mod host;
+pub mod kind;
+pub mod login;
+pub mod operator;
+pub mod remedy;
+pub mod selection;
+pub mod server;
+pub mod text;
+pub mod units;

@@ -1,0 +1,118 @@
+//! Remedies whose steps have one wording for the command line and one for the console's forms.
+
+use std::fmt;
+
+/// A step that the user of a command and the user of a form take differently. It displays as the
+/// command's step.
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    command: &'static str,
+    form: &'static str,
+}
+
+/// Repeat the operation.
+pub const RETRY: Step = Step { command: "run this command again", form: "check again" };
+/// Give the pipeline another name.
+pub const RENAME: Step = Step { command: "add --name NAME", form: "choose another name" };
+/// Let the sink replace the rows that the target has.
+pub const OVERWRITE: Step =
+    Step { command: "add --overwrite", form: "tick “Replace existing rows”" };
+
+impl fmt::Display for Step {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.command)
+    }
+}
+
+/// The instructions after an error. They display as the command line prints them.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Remedy {
+    /// The sentence for the command line.
+    pub command: String,
+    /// The sentence for a form.
+    pub form: String,
+    /// The lines of SQL to which the sentence refers.
+    pub sql: Vec<String>,
+}
+
+/// Joins texts, [`Step`]s and other remedies into one [`Remedy`].
+#[macro_export]
+macro_rules! remedy {
+    ($($part:expr),+ $(,)?) => {
+        $crate::remedy::Remedy::default()$(.then($part))+
+    };
+}
+
+impl Remedy {
+    /// Creates a remedy from its two wordings.
+    pub fn either(command: impl Into<String>, form: impl Into<String>) -> Self {
+        Self { command: command.into(), form: form.into(), sql: Vec::new() }
+    }
+
+    /// Asks for the password that a command takes from `variable`, and that a form calls `label`.
+    pub fn password(variable: &str, label: &str) -> Self {
+        Self::either(
+            format!("{RETRY}, with the password in {variable} or in the URL"),
+            format!("enter {label}, and {}", RETRY.form),
+        )
+    }
+
+    /// Appends a part.
+    pub fn then(mut self, part: impl Into<Self>) -> Self {
+        let part = part.into();
+        self.command += &part.command;
+        self.form += &part.form;
+        self.with_sql(part.sql)
+    }
+
+    /// Appends lines of SQL.
+    pub fn with_sql(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        self.sql.extend(lines);
+        self
+    }
+
+    /// Passes every text through `edit`, for example to remove secrets.
+    pub fn map(&self, edit: impl Fn(&str) -> String) -> Self {
+        Self::either(edit(&self.command), edit(&self.form))
+            .with_sql(self.sql.iter().map(|line| edit(line)))
+    }
+}
+
+impl From<Step> for Remedy {
+    fn from(step: Step) -> Self {
+        Self::either(step.command, step.form)
+    }
+}
+
+impl<T: AsRef<str>> From<T> for Remedy {
+    fn from(text: T) -> Self {
+        Self::either(text.as_ref(), text.as_ref())
+    }
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.command)?;
+        if !self.sql.is_empty() {
+            writeln!(formatter)?;
+        }
+        self.sql.iter().try_for_each(|line| write!(formatter, "\n    {line}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_steps_differ_between_the_wordings() {
+        let remedy =
+            remedy!["drop the table add --overwrite, then ", RETRY].with_sql(["A;".to_owned()]);
+        assert_eq!(
+            remedy.to_string(),
+            "drop the table add --overwrite, then run this command again\n\n    A;"
+        );
+        assert_eq!(remedy.form, "drop the table add --overwrite, then check again");
+    }
+}

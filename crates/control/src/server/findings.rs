@@ -1,0 +1,88 @@
+//! Turns the findings about a connector that does not exist yet into an error. No I/O.
+
+use serde_json::Value;
+
+use crate::error::{CommandError, Exit};
+use crate::remedy;
+use crate::remedy::Remedy;
+use crate::text::{items, plain};
+
+/// Fails if any of the doctor's `findings` is an error. The message lists those findings, followed
+/// by the SQL that fixes them.
+pub fn prerequisites(findings: &[Value], next: impl Into<Remedy>) -> Result<(), CommandError> {
+    prerequisites_of("source", findings, next)
+}
+
+/// Fails as [`prerequisites`] does. `role` is `source` or `target`.
+pub fn prerequisites_of(
+    role: &str,
+    findings: &[Value],
+    next: impl Into<Remedy>,
+) -> Result<(), CommandError> {
+    let errors: Vec<&Value> = findings.iter().filter(|it| it["severity"] == "error").collect();
+    let Some(first) = errors.first() else { return Ok(()) };
+    let mut what = match errors.len() {
+        1 => format!("the {role} is not ready"),
+        count => format!("the {role} is not ready, for {count} reasons"),
+    };
+    for (number, finding) in (1..).zip(&errors) {
+        let [code, problem] = ["code", "what"].map(|key| plain(&finding[key]));
+        what += &format!("\n  {number}. {code}: {problem}");
+        what.extend(
+            Some(remedy_before_start(finding))
+                .filter(|it| !it.is_empty())
+                .map(|it| format!("\n     fix: {it}")),
+        );
+    }
+    let sql = errors.iter().filter_map(|finding| finding["sql"].as_str()).flat_map(str::lines);
+    let sql: Vec<_> = sql.map(str::to_owned).collect();
+    let fix = match sql.is_empty() {
+        true => "fix the problems",
+        false => "run this SQL in the database as an administrator, fix any other problems",
+    };
+    let remedy = remedy![fix, ", then ", next].with_sql(sql);
+    let mut error = CommandError::unchanged(Exit::Failed, &plain(&first["code"]), what);
+    error.details.lists_source_findings = role == "source";
+    Err(error.remedy(remedy).about_keys(errors.into_iter().flat_map(keys)))
+}
+
+/// Returns the configuration keys that a validation's finding concerns.
+pub fn keys(finding: &Value) -> impl Iterator<Item = &str> {
+    items(&finding["keys"]).iter().filter_map(Value::as_str)
+}
+
+/// Returns a finding about a connector that does not exist yet, with the remedy that applies then.
+pub fn before_start(finding: &Value) -> Value {
+    let mut adapted = finding.clone();
+    adapted["do"] = remedy_before_start(finding).into();
+    adapted
+}
+
+/// Returns a finding's remedy without its SQL, and without the steps that need a connector.
+fn remedy_before_start(finding: &Value) -> String {
+    let remedy = plain(&finding["do"]);
+    let steps = remedy.split("; ").filter(|step| !step.contains("highwater connector"));
+    // The SQL is shown separately.
+    let is_sql = |step: &&str| {
+        finding["sql"]
+            .as_str()
+            .is_some_and(|sql| sql.contains(step.trim_start_matches("as an administrator: ")))
+    };
+    let steps: Vec<&str> = steps.filter(|step| !step.contains("the task")).collect();
+    if steps.iter().all(is_sql) { String::new() } else { steps.join("; ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unmet_prerequisites_have_the_role_and_the_keys_of_their_errors() {
+        let finding =
+            |severity: &str, key: &str| serde_json::json!({ "severity": severity, "keys": [key] });
+        let findings = [finding("warning", "a"), finding("error", "b")];
+        let error = prerequisites_of("target", &findings, "retry").unwrap_err();
+        assert!(error.what.starts_with("the target is not ready"), "{error:?}");
+        assert!(error.is_about("b") && !error.is_about("a"));
+    }
+}

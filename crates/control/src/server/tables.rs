@@ -1,0 +1,43 @@
+//! Lists a source connector's tables, and requests their snapshots.
+
+use http::Method;
+use serde_json::json;
+
+use super::{Server, own_path};
+use crate::error::{CommandError, Exit};
+use crate::text::{items, plain};
+
+/// Returns the names of the tables for which a source connector has published a schema.
+pub async fn described_tables(
+    api: &dyn Server,
+    connector: &str,
+) -> Result<Vec<String>, CommandError> {
+    let described = api.get(&own_path(connector, "/tables")).await?;
+    Ok(items(&described["tables"]).iter().map(|entry| plain(&entry["table"])).collect())
+}
+
+/// Requests snapshots of `tables`, and prints a warning for each table that the connector rejects.
+/// Fails if the connector rejects all of them.
+pub async fn request_snapshots(
+    api: &dyn Server,
+    name: &str,
+    tables: &[String],
+) -> Result<(), CommandError> {
+    let path = own_path(name, "/snapshots");
+    let request = async |tables: &[String]| {
+        api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await.map(drop)
+    };
+    let mut result = request(tables).await;
+    // One table that the connector does not capture, such as an unpublished one, fails the whole request.
+    if result.as_ref().is_err_and(|error| matches!(error.exit, Exit::Refused | Exit::NotFound)) {
+        for table in tables.chunks(1) {
+            match request(table).await {
+                Err(error) if matches!(error.exit, Exit::Refused | Exit::NotFound) => {
+                    api.operator().warn(&format!("a table is not copied: {}", error.what))
+                }
+                requested => result = Ok(requested?),
+            }
+        }
+    }
+    result
+}

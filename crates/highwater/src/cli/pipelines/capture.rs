@@ -1,0 +1,76 @@
+//! `highwater capture`: starts a source connector and its stream, and prints the changes.
+
+use std::collections::HashSet;
+
+use highwater_control::error::CommandError;
+use highwater_control::server::configs::patched;
+use highwater_pipeline::capture::{Attachment, Capture, WebhookRequest};
+use highwater_pipeline::source::SourceRequest;
+use serde_json::Value;
+
+use super::follow;
+use super::foreground::with_server;
+use crate::cli::api::Api;
+use crate::cli::args::Cli;
+use crate::cli::args::capture::CaptureArguments;
+use crate::cli::terminal::Terminal;
+use crate::output;
+use crate::server::Registry;
+
+pub(crate) async fn run(
+    cli: &Cli,
+    arguments: &CaptureArguments,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let terminal = Terminal(cli.output);
+    let capture =
+        Capture::new(&registry.kinds, &terminal, &source(arguments)?, webhook(arguments))?;
+    if arguments.print {
+        return Ok(output::json(&capture.connector_file(&terminal)?)?);
+    }
+    let permissions = capture.permissions()?;
+    let is_detached = arguments.count == Some(0);
+    let work = async |api: &Api, root: Value, is_foreground| {
+        let attachment = match is_foreground {
+            true => Attachment::Foreground,
+            false if is_detached => Attachment::Detached,
+            false => Attachment::Following,
+        };
+        let capture = capture.check(api).await?;
+        terminal.print(&capture.start(api, attachment).await?)?;
+        if is_detached {
+            return Ok(());
+        }
+        let checkpoint =
+            follow::checkpoint(&output::plain(&root["kafka_cluster_id"]), capture.name());
+        if capture.is_stream_new() || arguments.begin.is_some() {
+            checkpoint.iter().for_each(|path| drop(std::fs::remove_file(path)));
+        }
+        let webhook_failure =
+            async { Some(follow::supervise(api, capture.webhook()?, &mut HashSet::new()).await) };
+        tokio::select! {
+            printed = follow::run(api, cli.output, capture.name(), arguments, checkpoint.as_deref()) => printed,
+            Some(error) = webhook_failure => Err(error),
+        }
+    };
+    Box::pin(with_server(cli, Some(&arguments.foreground), permissions, registry, work)).await
+}
+
+fn source(arguments: &CaptureArguments) -> Result<SourceRequest, CommandError> {
+    let mut source = SourceRequest::default();
+    source.url = arguments.database.clone();
+    source.tables = arguments.tables.clone();
+    source.exclude_columns = arguments.exclude_columns.clone();
+    source.name = arguments.name.clone();
+    source.settings = patched(&arguments.set, &[])?;
+    source.allows_table_topics = arguments.print;
+    Ok(source)
+}
+
+fn webhook(arguments: &CaptureArguments) -> Option<WebhookRequest> {
+    let mut webhook = WebhookRequest::default();
+    webhook.url = arguments.webhook.clone()?;
+    webhook.settings = arguments.webhook_set.clone();
+    webhook.begin = arguments.begin.clone();
+    Some(webhook)
+}

@@ -1,0 +1,78 @@
+//! `highwater cutover`: makes a copy the live database, and prints the remaining steps.
+
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::CutoverLog;
+use highwater_control::remedy::RETRY;
+use highwater_control::text::indented;
+use highwater_pipeline::cutover::{Cutover, CutoverOptions, CutoverReport};
+use serde_json::json;
+
+use super::foreground::with_server;
+use crate::cli::api::Api;
+use crate::cli::args::Cli;
+use crate::cli::args::cutover::CutoverArguments;
+use crate::cli::terminal::Terminal;
+use crate::output::Report;
+use crate::server::Registry;
+
+pub(crate) async fn run(
+    cli: &Cli,
+    arguments: &CutoverArguments,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let mut options = CutoverOptions::default();
+    options.name = arguments.name.clone();
+    options.finish = arguments.finish;
+    options.strict = arguments.strict;
+    options.accept_rejected = arguments.accept_rejected;
+    options.apply_changes = arguments.apply_changes;
+    options.statement_timeout = arguments.statement_timeout;
+    let terminal = Terminal(cli.output);
+    let log = CutoverLog::new(&terminal);
+    let cutover = Cutover::new(
+        &registry.kinds,
+        &log,
+        [&arguments.urls.source, &arguments.urls.target],
+        options,
+    )?;
+    let mut is_done = false;
+    let work = async |api: &Api, _, _| {
+        report(&cutover.run(api).await?).print(cli.output)?;
+        is_done = true;
+        Ok(())
+    };
+    Box::pin(with_server(cli, Some(&arguments.foreground), Vec::new(), registry, work)).await?;
+    // A signal stops the foreground server without an error.
+    if !is_done {
+        let what = "the command was stopped before it had finished";
+        return Err(CommandError::new(Exit::Failed, "CUTOVER_INTERRUPTED", what)
+            .kept("the steps that are done")
+            .remedy(RETRY));
+    }
+    Ok(())
+}
+
+fn report(
+    CutoverReport { source, sink, warnings, read_only_sql, finish, .. }: &CutoverReport,
+) -> Report {
+    let Some(finish) = finish else {
+        let document =
+            json!({ "finished": true, "source": source, "sink": sink, "warnings": warnings });
+        return Report::new(document, "The pipeline is removed. Both databases keep their tables.");
+    };
+    let document = json!({
+        "cut_over": true,
+        "source": source,
+        "sink": sink,
+        "warnings": warnings,
+        "read_only_sql": read_only_sql,
+        "finish": finish,
+    });
+    let text = format!(
+        "\nThe cut-over is complete. Point the applications at the target.\n\
+         To keep them from writing to the source, run this SQL there as an administrator:\n{}\n\
+         Connector {source} watches the source until you remove the pipeline:\nFinish  {finish}",
+        indented(read_only_sql)
+    );
+    Report::new(document, text)
+}

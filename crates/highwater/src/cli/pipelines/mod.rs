@@ -1,0 +1,12 @@
+//! The commands on pipelines. They parse and print, and `highwater_pipeline` does the rest.
+//!
+//! `foreground` starts a server if none runs. `follow` prints a capture's changes, and `progress`
+//! prints a replication's state.
+
+pub(super) mod capture;
+pub(super) mod cutover;
+mod follow;
+mod foreground;
+mod progress;
+pub(super) mod replicate;
+pub(super) mod verify;

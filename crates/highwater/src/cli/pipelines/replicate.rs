@@ -1,0 +1,85 @@
+//! `highwater replicate`: starts a source connector and a sink, and prints their progress.
+
+use highwater_control::connector::Connectors;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{ReplicateOptions, SchemaLevel};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::configs::patched;
+use highwater_pipeline::replicate::Replication;
+use highwater_pipeline::source::SourceRequest;
+
+use super::foreground::with_server;
+use super::progress;
+use crate::cli::api::Api;
+use crate::cli::args::Cli;
+use crate::cli::args::replicate::{ReplicateArguments, SchemaFlag};
+use crate::cli::terminal::Terminal;
+use crate::output;
+use crate::server::Registry;
+
+pub(crate) async fn run(
+    cli: &Cli,
+    arguments: &ReplicateArguments,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let terminal = Terminal(cli.output);
+    let mut replication = Replication::new(
+        &registry.kinds,
+        &terminal,
+        source(arguments)?,
+        &arguments.urls.target,
+        options(arguments)?,
+    )?;
+    if arguments.dry_run {
+        return Ok(output::line(&replication.preview(&terminal).await?)?);
+    }
+    let permissions = replication.permissions();
+    let mut is_done = false;
+    let work = async |api: &Api, _, is_foreground| {
+        replication.check(api, is_foreground).await?;
+        terminal.print(&replication.start(api).await?)?;
+        let [source, sink] =
+            [replication.names().source, replication.names().sink].map(str::to_owned);
+        let names = Connectors::new(&source, &sink);
+        let first_copy = replication.first_copy();
+        let reaching = replication.catch_up(api);
+        progress::show(api, cli.output, names, arguments.detach, reaching, first_copy).await?;
+        is_done = true;
+        Ok(())
+    };
+    let foreground = (!arguments.detach).then_some(&arguments.foreground);
+    Box::pin(with_server(cli, foreground, permissions, registry, work)).await?;
+    // A signal stops the foreground server without an error, but a script must not take that for success.
+    if arguments.until_caught_up && !is_done {
+        let what = "the command was stopped before the target had caught up";
+        return Err(CommandError::new(Exit::Failed, "REPLICATE_INTERRUPTED", what)
+            .kept("the connectors and their positions")
+            .remedy(RETRY));
+    }
+    Ok(())
+}
+
+fn source(arguments: &ReplicateArguments) -> Result<SourceRequest, CommandError> {
+    let mut source = SourceRequest::default();
+    source.url = arguments.urls.source.clone();
+    source.tables = arguments.tables.clone();
+    source.exclude_columns = arguments.exclude_columns.clone();
+    source.name = arguments.name.clone();
+    source.settings = patched(&arguments.set, &[])?;
+    Ok(source)
+}
+
+fn options(arguments: &ReplicateArguments) -> Result<ReplicateOptions, CommandError> {
+    let mut options = ReplicateOptions::default();
+    options.sink_settings = patched(&arguments.sink_set, &[])?;
+    options.schema = arguments.schema.map(|level| match level {
+        SchemaFlag::None => SchemaLevel::None,
+        SchemaFlag::Tables => SchemaLevel::Tables,
+        SchemaFlag::Full => SchemaLevel::Full,
+    });
+    options.overwrite = arguments.overwrite;
+    options.dry_run = arguments.dry_run;
+    options.detach = arguments.detach;
+    options.until_caught_up = arguments.until_caught_up;
+    Ok(options)
+}

@@ -1,0 +1,44 @@
+//! `highwater verify`: compares a source with its copy, and prints the keys that differ.
+
+use highwater_control::error::{CommandError, OUTPUT_CLOSED};
+use highwater_control::kind::VerifyOptions;
+use highwater_control::server::configs::patched;
+use highwater_pipeline::verify::Verification;
+use highwater_verify::{CopyOptions, Options};
+
+use crate::cli::api::Api;
+use crate::cli::args::Cli;
+use crate::cli::args::replicate::VerifyArguments;
+use crate::cli::terminal::Terminal;
+use crate::output;
+use crate::server::Registry;
+
+pub(crate) async fn run(
+    cli: &Cli,
+    arguments: &VerifyArguments,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let mut options = VerifyOptions::default();
+    options.tables = arguments.tables.clone();
+    options.connector = arguments.connector.clone();
+    options.sink_settings = patched(&arguments.sink_set, &[])?;
+    options.copy = CopyOptions::from(Options {
+        chunk_rows: arguments.chunk_rows.into(),
+        recheck: arguments.recheck,
+        statement_timeout: arguments.statement_timeout,
+        max_keys: arguments.max_keys as usize,
+        table_format: arguments.table_format.clone(),
+        ignored_columns: arguments.ignore_columns.clone(),
+    });
+    let terminal = Terminal(cli.output);
+    let urls = [&*arguments.urls.source, &arguments.urls.target];
+    let verification =
+        Box::pin(Verification::run(&registry.kinds, &terminal, || Api::of(cli), urls, options))
+            .await?;
+    let printed = output::result(cli.output, &verification.json(), &verification.text());
+    // A reader that has gone away must not turn a difference into exit code 0.
+    match printed.map_err(CommandError::from) {
+        Err(error) if error.code != OUTPUT_CLOSED => Err(error),
+        _ => verification.outcome(&terminal, arguments.strict),
+    }
+}

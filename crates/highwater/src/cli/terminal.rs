@@ -1,0 +1,66 @@
+//! The user of the command line, as the operator of an operation.
+
+use std::io::IsTerminal as _;
+
+use highwater_control::operator::{Event, Operator, Progress};
+use highwater_control::text::safe;
+use highwater_pipeline::capture::SECRET_VARIABLE;
+
+use crate::output::{self, Output};
+
+/// The most characters of a progress line, which must not wrap.
+const PROGRESS_WIDTH: usize = 70;
+
+/// The process's environment and standard streams, with the format of its results.
+pub(super) struct Terminal(pub(super) Output);
+
+impl Terminal {
+    /// Prints text for people: on standard output, or on standard error if that is kept for JSON.
+    pub(super) fn print(&self, text: &str) -> std::io::Result<()> {
+        match self.0 {
+            Output::Text => output::line(text)?,
+            Output::Json => output::note(text),
+        }
+        Ok(())
+    }
+}
+
+impl Operator for Terminal {
+    fn report(&self, event: Event<'_>) {
+        match (event, event.message()) {
+            (Event::SigningSecret(secret), _) => output::note(&format!(
+                "The receiver's signing secret is shown only now:\n{SECRET_VARIABLE}={secret}\n"
+            )),
+            // A closed pipe must not end a cut-over halfway.
+            (Event::StepDone { .. }, Some(message)) => drop(self.print(&message.text)),
+            (_, Some(message)) => output::note(&message.to_string()),
+            (_, None) => {}
+        }
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok().filter(|value| !value.is_empty())
+    }
+
+    fn can_prompt(&self) -> bool {
+        std::io::stdin().is_terminal()
+    }
+
+    fn ask_password(&self, prompt: &str) -> std::io::Result<String> {
+        super::users::typed(prompt)
+    }
+
+    fn progress(&self) -> Box<dyn Progress + '_> {
+        Box::new(output::Progress::new())
+    }
+}
+
+impl Progress for output::Progress {
+    fn say(&mut self, text: &str) {
+        Self::say(self, &output::cut(safe(text), PROGRESS_WIDTH));
+    }
+}

@@ -1,0 +1,95 @@
+//! The REST routes of the operations on pipelines. `caller` gives an operation the rights of the
+//! request's sender, and the other modules are the routes.
+
+mod caller;
+mod pipelines;
+mod verify;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use highwater_control::error::{CommandError, Exit, not_done};
+use highwater_control::host::Host;
+use highwater_control::kind::Kinds;
+use highwater_http_sink::AllowedUrls;
+use highwater_kafka::Bootstrap;
+use highwater_worker::Worker;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::Registry;
+use crate::settings::Settings;
+
+const MAX_RUNNING: usize = 8;
+/// The stack of a process's main thread, on which the commands run the same operations.
+const STACK_BYTES: usize = 8 << 20;
+
+const BUSY: &str = "HTTP_BUSY";
+
+/// The parts of the server that operations use.
+pub(super) struct Operations {
+    /// All routes, with the access checks in front of them.
+    api: Router,
+    /// The address at which clients reach the server, for suggested commands.
+    url: String,
+    kinds: Kinds,
+    host: Host,
+    allowed_urls: AllowedUrls,
+    worker: Worker,
+    running: Arc<Semaphore>,
+}
+
+impl Operations {
+    pub(super) fn new(
+        settings: &Settings,
+        address: SocketAddr,
+        api: Router,
+        registry: &Registry,
+        worker: &Worker,
+        log: &Bootstrap,
+    ) -> Self {
+        let scheme = if settings.http_security.is_secure() { "https" } else { "http" };
+        Self {
+            api,
+            url: format!("{scheme}://{}", settings.reached_at(address)),
+            kinds: registry.kinds.clone(),
+            host: super::plugins::host(settings, log),
+            allowed_urls: settings.allowed_urls.clone(),
+            worker: worker.clone(),
+            running: Arc::new(Semaphore::new(MAX_RUNNING)),
+        }
+    }
+
+    pub(super) fn router(self) -> Router {
+        pipelines::routes().merge(verify::routes()).with_state(Arc::new(self))
+    }
+
+    /// Runs an operation on a thread of its own, because it may block on files or hash many rows.
+    /// It continues if the future is dropped, so that a closed connection does not interrupt a change.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce() -> T + Send + 'static,
+    ) -> Result<T, CommandError> {
+        let busy = |what: String| {
+            CommandError::unchanged(Exit::Failed, BUSY, what)
+                .remedy("retry when another one has finished")
+        };
+        let permit = Arc::clone(&self.running).try_acquire_owned();
+        let permit = permit.map_err(|_| {
+            busy(format!("the server already runs {MAX_RUNNING} checks or comparisons"))
+        })?;
+        let runtime = Handle::current();
+        let (sender, receiver) = oneshot::channel();
+        let thread =
+            std::thread::Builder::new().name("operation".to_owned()).stack_size(STACK_BYTES);
+        let spawned = thread.spawn(move || {
+            let result = runtime.block_on(work());
+            drop(permit);
+            // The client may have gone away.
+            let _ = sender.send(result);
+        });
+        spawned.map_err(|error| busy(format!("the server cannot start a thread: {error}")))?;
+        receiver.await.map_err(|_| not_done("the operation panicked"))
+    }
+}

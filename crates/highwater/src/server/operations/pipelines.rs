@@ -1,0 +1,91 @@
+//! The routes below `/highwater/v1/pipelines`, which check and create a new pipeline.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::post;
+use axum::{Extension, Json, Router};
+use highwater_control::error::{CommandError, Exit, NOT_DONE};
+use highwater_pipeline::guided::{Action, Admitted, Outcome, PipelineAnswer, Requester};
+use serde::Serialize;
+
+use super::caller::{Caller, LocalApi};
+use super::{BUSY, Operations};
+
+pub(super) fn routes() -> Router<Arc<Operations>> {
+    [Action::Create, Action::Check, Action::Inspect].into_iter().fold(
+        Router::new(),
+        |router, action| {
+            router.route(
+                action.path(),
+                post(move |caller: Caller, body: Bytes| answer(caller, body, action)),
+            )
+        },
+    )
+}
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    #[serde(flatten)]
+    reached: &'a PipelineAnswer,
+    #[serde(flatten)]
+    failure: Option<Failure<'a>>,
+}
+
+/// An error with the members of Kafka Connect's errors.
+#[derive(Serialize)]
+struct Failure<'a> {
+    error_code: u16,
+    message: &'a str,
+    #[serde(flatten)]
+    error: &'a CommandError,
+}
+
+async fn answer(caller: Caller, body: Bytes, action: Action) -> Response {
+    let outcome = Arc::new(perform(caller, &body, action).await.unwrap_or_else(Outcome::from));
+    let status = outcome.error.as_ref().map_or(StatusCode::OK, status);
+    let failure = outcome.error.as_ref().map(|error| Failure {
+        error_code: status.as_u16(),
+        message: &error.what,
+        error,
+    });
+    // The console takes the outcome itself from the extension.
+    (status, Extension(Arc::clone(&outcome)), Json(Answer { reached: &outcome.answer, failure }))
+        .into_response()
+}
+
+async fn perform(caller: Caller, body: &[u8], action: Action) -> Result<Outcome, CommandError> {
+    let request = serde_json::from_slice(body).map_err(|error| {
+        // The parser's own message can quote a value, which may be a password.
+        let what = format!(
+            "the body is not a pipeline, at line {} column {}",
+            error.line(),
+            error.column()
+        );
+        CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what)
+            .remedy("send the members that docs/reference/rest-api.md lists")
+    })?;
+    let operations = Arc::clone(&caller.operations);
+    let request = Admitted::new(request, &operations.kinds, &operations.host.allowed_paths)?;
+    let work = async move || {
+        let requester = Requester::of(&request);
+        let api = LocalApi { caller: &caller, operator: &requester };
+        let Operations { kinds, allowed_urls, .. } = &*caller.operations;
+        action.perform(&api, &requester, kinds, allowed_urls, request).await
+    };
+    operations.run(work).await
+}
+
+/// Returns the HTTP status for a command's error. A database's refusal is not the caller's fault,
+/// so it never becomes 401, 403 or 404.
+fn status(error: &CommandError) -> StatusCode {
+    match (error.code.as_str(), error.exit) {
+        (BUSY, _) => StatusCode::SERVICE_UNAVAILABLE,
+        (NOT_DONE, _) => StatusCode::INTERNAL_SERVER_ERROR,
+        (_, Exit::Usage) => StatusCode::BAD_REQUEST,
+        (_, Exit::Refused) => StatusCode::CONFLICT,
+        _ => StatusCode::UNPROCESSABLE_ENTITY,
+    }
+}

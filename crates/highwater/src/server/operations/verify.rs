@@ -1,0 +1,339 @@
+//! The routes that start, report and cancel `highwater verify` for a sink.
+//!
+//! A comparison runs on the server that received the request. Its result stays in that server's
+//! memory until the next comparison, or until the sink's configuration changes.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use highwater_control::connector::Connector;
+use highwater_control::error::{CommandError, Exit, within};
+use highwater_control::kind::Kinds;
+use highwater_control::operator::{Event, Operator, Progress};
+use highwater_pipeline::verify::{SourceFeed, StoredPipeline};
+use highwater_reports::response::http_error;
+use highwater_worker::{Feed, SinkInputs, Worker};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+use super::caller::{Caller, LocalApi};
+use super::{BUSY, Operations};
+
+/// Maximum number of comparisons that run at once, because each keeps two databases busy.
+const MAX_RUNNING: usize = 2;
+const TIME_LIMIT: Duration = Duration::from_hours(24);
+const MAX_RECHECK_SECONDS: u64 = 3_600;
+const MAX_WARNINGS: usize = 50;
+
+pub(super) fn routes() -> Router<Arc<Operations>> {
+    Router::new()
+        .route("/highwater/v1/connectors/{name}/verify", get(show).post(start).delete(cancel))
+        .layer(Extension(Arc::new(Jobs::default())))
+}
+
+/// The newest comparison of each sink.
+#[derive(Default)]
+struct Jobs(Mutex<HashMap<String, Arc<Job>>>);
+
+struct Job {
+    source: String,
+    /// The sink's masked settings at the start.
+    settings: BTreeMap<String, String>,
+    recheck_seconds: Option<u64>,
+    started_at: Timestamp,
+    cancellation: Notify,
+    status: Mutex<JobStatus>,
+}
+
+#[derive(Default)]
+struct JobStatus {
+    step: String,
+    warnings: Vec<String>,
+    is_cancelled: bool,
+    finished_at: Option<Timestamp>,
+    result: Option<Result<Value, CommandError>>,
+}
+
+impl Progress for &Job {
+    fn say(&mut self, text: &str) {
+        text.clone_into(&mut self.status.lock().step);
+    }
+}
+
+impl Operator for Job {
+    fn report(&self, event: Event<'_>) {
+        let warnings = &mut self.status.lock().warnings;
+        if let Event::Warning(text) = event
+            && warnings.len() < MAX_WARNINGS
+        {
+            warnings.push(text.to_owned());
+        }
+    }
+
+    fn progress(&self) -> Box<dyn Progress + '_> {
+        Box::new(self)
+    }
+}
+
+impl Job {
+    fn new(source: &str, settings: BTreeMap<String, String>, recheck_seconds: Option<u64>) -> Self {
+        let (cancellation, status) = Default::default();
+        Self {
+            source: source.to_owned(),
+            settings,
+            recheck_seconds,
+            started_at: Timestamp::now(),
+            cancellation,
+            status,
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        self.status.lock().result.is_none()
+    }
+
+    fn cancel(&self) {
+        let mut status = self.status.lock();
+        status.is_cancelled |= status.result.is_none();
+        self.cancellation.notify_one();
+    }
+
+    fn finish(&self, result: Result<Value, CommandError>) {
+        let mut status = self.status.lock();
+        (status.result, status.finished_at) = (Some(result), Some(Timestamp::now()));
+    }
+
+    /// Only a comparison that ran to its end has tables, and can be equal (rule U7).
+    fn json(&self) -> Value {
+        let status = self.status.lock();
+        let mut report = match (&status.result, status.is_cancelled) {
+            (None, false) => json!({ "state": "running", "step": status.step }),
+            (None, true) => json!({ "state": "cancelling", "step": status.step }),
+            (Some(_), true) => json!({ "state": "cancelled" }),
+            (Some(Err(error)), false) => json!({ "state": "failed", "error": error }),
+            (Some(Ok(result)), false) => result.clone(),
+        };
+        report["equal"] = (report["state"] == "equal").into();
+        report["source"] = self.source.as_str().into();
+        report["recheck_seconds"] = self.recheck_seconds.into();
+        report["started_at"] = format!("{:.0}", self.started_at).into();
+        report["finished_at"] = status.finished_at.map(|time| format!("{time:.0}")).into();
+        report["warnings"] = json!(status.warnings);
+        report
+    }
+}
+
+impl Jobs {
+    /// Adds a job, or returns the reason why it cannot start now. `exists` tests a sink's name.
+    fn add(&self, sink: &str, job: &Arc<Job>, exists: impl Fn(&str) -> bool) -> Result<(), String> {
+        let mut jobs = self.0.lock();
+        jobs.retain(|name, job| job.is_running() || exists(name));
+        if jobs.get(sink).is_some_and(|job| job.is_running()) {
+            return Err(format!("connector {sink} is already being verified"));
+        }
+        if jobs.values().filter(|job| job.is_running()).count() >= MAX_RUNNING {
+            return Err(format!("the server already runs {MAX_RUNNING} comparisons"));
+        }
+        jobs.insert(sink.to_owned(), Arc::clone(job));
+        Ok(())
+    }
+
+    fn get(&self, sink: &str) -> Option<Arc<Job>> {
+        self.0.lock().get(sink).cloned()
+    }
+}
+
+/// The optional body of a POST.
+#[derive(Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+struct Options {
+    recheck_seconds: Option<u64>,
+}
+
+impl Options {
+    fn parse(body: &[u8]) -> Result<Self, CommandError> {
+        let options =
+            if body.is_empty() { Ok(Self::default()) } else { serde_json::from_slice(body) };
+        let what = match options {
+            Ok(Self { recheck_seconds: Some(seconds) }) if seconds > MAX_RECHECK_SECONDS => {
+                format!("recheck_seconds is above {MAX_RECHECK_SECONDS}")
+            }
+            Ok(options) => return Ok(options),
+            Err(error) => format!("the request body is invalid: {error}"),
+        };
+        Err(CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what).remedy(format!(
+            r#"send no body, or {{"recheck_seconds": N}} with N from 0 to {MAX_RECHECK_SECONDS}"#
+        )))
+    }
+}
+
+fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Response {
+    let status = match exit {
+        Exit::NotFound => StatusCode::NOT_FOUND,
+        Exit::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    };
+    http_error(status, &code, &what, &remedy)
+}
+
+async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, CommandError> {
+    if worker.summary(name).is_none() {
+        let what = format!("Connector {name} not found");
+        return Err(CommandError::unchanged(Exit::NotFound, "CONNECTOR_NOT_FOUND", what)
+            .remedy("highwater connector list"));
+    }
+    let inputs = worker.sink_inputs(name).await.map_err(|error| {
+        let exit = if error.code == "CONFIG_INVALID" { Exit::Refused } else { Exit::Unreachable };
+        CommandError::unchanged(exit, error.code, error.what).remedy(error.remedy)
+    })?;
+    inputs.ok_or_else(|| {
+        let what = format!("connector {name} is a source");
+        CommandError::unchanged(Exit::Refused, "REQUEST_INVALID", what)
+            .remedy("name the sink of the replication")
+    })
+}
+
+/// Returns the pipeline that ends in a sink, or the reason why it cannot be verified.
+fn pipeline_of(
+    kinds: &Kinds,
+    sink: &str,
+    inputs: &SinkInputs,
+) -> Result<StoredPipeline, CommandError> {
+    let mut only = None;
+    if let [Feed { source: Some(source), trail: Some(trail), class, descriptions, .. }] =
+        &inputs.feeds[..]
+    {
+        let feed = only.insert(SourceFeed::default());
+        feed.name = source;
+        feed.class = class;
+        feed.trail = trail;
+        feed.descriptions = descriptions;
+    }
+    StoredPipeline::of(
+        kinds,
+        &Connector::new(sink, json!(inputs.settings.resolved)),
+        inputs.settings.class,
+        only,
+    )
+}
+
+async fn compare(
+    caller: &Caller,
+    job: &Job,
+    pipeline: &StoredPipeline,
+) -> Result<Value, CommandError> {
+    let Operations { worker, host, .. } = &*caller.operations;
+    let current = async |name| {
+        worker.current_settings(name).await.map_err(|error| {
+            CommandError::unchanged(Exit::Failed, error.code, error.what).remedy(error.remedy)
+        })
+    };
+    let (source, sink) =
+        (current(pipeline.names().source).await?, current(pipeline.names().sink).await?);
+    let redact = |text: &str| source.redact(&sink.redact(text));
+    let recheck = job.recheck_seconds.map(Duration::from_secs);
+    let api = LocalApi { caller, operator: job };
+    pipeline.verify(&api, host, [&source.resolved, &sink.resolved], recheck, &redact).await
+}
+
+async fn show(
+    State(operations): State<Arc<Operations>>,
+    Extension(jobs): Extension<Arc<Jobs>>,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, Response> {
+    let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
+    // The result for other settings may describe another target.
+    let job =
+        jobs.get(&name).filter(|job| job.is_running() || job.settings == inputs.settings.shown);
+    let mut report =
+        job.map_or_else(|| json!({ "state": "none", "equal": false }), |job| job.json());
+    report["obstacle"] =
+        pipeline_of(&operations.kinds, &name, &inputs).err().map(|error| error.what).into();
+    Ok(Json(report))
+}
+
+async fn start(
+    caller: Caller,
+    Extension(jobs): Extension<Arc<Jobs>>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Response, Response> {
+    let Options { recheck_seconds } = Options::parse(&body).map_err(refusal)?;
+    let operations = Arc::clone(&caller.operations);
+    let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
+    let pipeline = pipeline_of(&operations.kinds, &name, &inputs).map_err(refusal)?;
+    let job = Arc::new(Job::new(pipeline.names().source, inputs.settings.shown, recheck_seconds));
+    jobs.add(&name, &job, |sink| operations.worker.summary(sink).is_some()).map_err(|what| {
+        http_error(StatusCode::CONFLICT, BUSY, &what, "wait for that comparison, or cancel it")
+    })?;
+    let (running, ending) = (Arc::clone(&job), Arc::clone(&job));
+    let work = async move || {
+        tokio::select! {
+            biased;
+            () = running.cancellation.notified() => Ok(Value::Null),
+            result = within(TIME_LIMIT, compare(&caller, &running, &pipeline)) => result,
+        }
+    };
+    tokio::spawn(async move { ending.finish(operations.run(work).await.flatten()) });
+    Ok((StatusCode::ACCEPTED, Json(job.json())).into_response())
+}
+
+async fn cancel(
+    State(operations): State<Arc<Operations>>,
+    Extension(jobs): Extension<Arc<Jobs>>,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, Response> {
+    // The comparison of a sink that has been deleted can be cancelled too.
+    match jobs.get(&name).filter(|job| job.is_running()) {
+        Some(job) => {
+            job.cancel();
+            Ok(Json(job.json()))
+        }
+        None => show(State(operations), Extension(jobs), Path(name)).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job() -> Arc<Job> {
+        Arc::new(Job::new("shop", BTreeMap::new(), None))
+    }
+
+    #[test]
+    fn a_cancelled_comparison_is_never_equal() {
+        let (cancelled, finished) = (job(), job());
+        cancelled.cancel();
+        assert_eq!(cancelled.json()["state"], "cancelling");
+        for job in [&cancelled, &finished] {
+            job.finish(Ok(json!({ "state": "equal", "tables": [] })));
+        }
+        finished.cancel();
+        let [cancelled, finished] = [cancelled, finished].map(|job| job.json());
+        assert_eq!([&cancelled["equal"], &finished["equal"]], [false, true]);
+        assert!(cancelled["tables"].is_null());
+    }
+
+    #[test]
+    fn comparisons_are_limited_for_each_sink_and_in_all() {
+        let (jobs, first) = (Jobs::default(), job());
+        jobs.add("a", &first, |_| true).unwrap();
+        assert!(jobs.add("a", &job(), |_| true).is_err());
+        jobs.add("b", &job(), |_| true).unwrap();
+        assert!(jobs.add("c", &job(), |_| true).is_err());
+        first.finish(Err(CommandError::usage("failed")));
+        jobs.add("c", &job(), |name| name != "a").unwrap();
+        assert!(jobs.get("a").is_none());
+    }
+}

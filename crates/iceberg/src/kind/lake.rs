@@ -1,0 +1,176 @@
+//! The location of an `iceberg:` target, and the operator's own access to it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_connector::ConnectorError;
+use highwater_control::error::CommandError;
+use highwater_control::host::Host;
+use highwater_control::kind::{Defect, Inventory, Settings};
+use highwater_control::operator::Operator;
+use highwater_control::selection::qualified;
+use highwater_control::text::plain;
+use highwater_database::Fields;
+use highwater_verify::{Cause, Error, StreamedColumn, StreamedTarget, TableName};
+use serde_json::{Map, Value};
+use tokio::task::block_in_place;
+
+use crate::{CommittedState, InspectedColumn, InspectedTable, Inspector, TargetUrl};
+
+pub(super) const SCHEME: &str = "iceberg:";
+pub(super) const WAREHOUSE: &str = "iceberg.warehouse";
+pub(super) const CATALOG_URI: &str = "iceberg.catalog.uri";
+pub(super) const CATALOG_PREFIX: &str = "iceberg.catalog.prefix";
+pub(super) const S3_ENDPOINT: &str = "iceberg.s3.endpoint";
+pub(super) const NAMESPACE: &str = "iceberg.namespace";
+pub(super) const UNFIT_VALUES: &str = "iceberg.unfit.values";
+
+/// The sink settings that identify its target.
+pub(super) const PLACE_KEYS: [&str; 4] = [WAREHOUSE, CATALOG_URI, CATALOG_PREFIX, S3_ENDPOINT];
+
+/// A folder, an S3 prefix or a REST catalog, as given on the command line.
+#[derive(Clone)]
+pub(super) struct LakeTarget {
+    /// The URL, with the absolute path of a folder. It holds no secrets.
+    pub(super) text: String,
+    pub(super) url: TargetUrl,
+}
+
+impl LakeTarget {
+    /// Parses an `iceberg:` URL.
+    pub(super) fn parse(text: &str) -> Result<Self, CommandError> {
+        let url = TargetUrl::parse(text).map_err(|cause| {
+            CommandError::usage(format!("the target URL cannot be used: {cause}")).remedy(
+                "write it as iceberg:FOLDER, iceberg:s3://BUCKET/PREFIX or iceberg:https://CATALOG?warehouse=NAME",
+            )
+        })?;
+        let text = match url.folders.first().filter(|_| url.urls.is_empty()) {
+            Some(folder) => format!("{SCHEME}{}", folder.display()),
+            None => text.to_owned(),
+        };
+        Ok(Self { text, url })
+    }
+
+    /// Returns the sink's Iceberg target. It may contact only the servers that the sink may.
+    pub(super) fn of_sink(sink: &str, resolved: &Settings, host: &Host) -> Self {
+        let mut settings = resolved.clone();
+        settings.insert("name".to_owned(), sink.to_owned());
+        let region = settings.get("iceberg.s3.region").map_or("", String::as_str);
+        let amazon = TargetUrl::parse(&format!("iceberg:s3://bucket?region={region}"));
+        let named = [
+            CATALOG_URI,
+            S3_ENDPOINT,
+            "iceberg.catalog.oauth2.uri",
+            "iceberg.s3.metadata.endpoint",
+        ];
+        let mut urls: Vec<_> = named.iter().filter_map(|key| settings.get(*key).cloned()).collect();
+        let is_allowed = |url: &String| (host.check_url)(url).is_ok();
+        // The worker has checked the named URLs, but the default endpoint is checked only when used.
+        urls.extend(amazon.unwrap_or_default().urls.into_iter().filter(is_allowed));
+        Self { text: String::new(), url: TargetUrl { settings, folders: Vec::new(), urls } }
+    }
+
+    /// Returns true if a sink's configuration names this target.
+    pub(super) fn is_target_of(&self, sink: &Value) -> bool {
+        PLACE_KEYS.iter().all(|key| {
+            let own = self.url.settings.get(*key).map_or("", String::as_str);
+            sink[key].as_str().unwrap_or_default().trim_end_matches('/')
+                == own.trim_end_matches('/')
+        })
+    }
+
+    /// Opens the target for reading. `sink` is the sink's configuration, and `given` are the settings
+    /// of `--sink-set`. Secrets come only from those and from the environment.
+    pub(super) fn open(
+        &self,
+        operator: &dyn Operator,
+        sink: &Value,
+        given: &Map<String, Value>,
+    ) -> Result<LakeReader, Error> {
+        // Only the server can resolve a reference to a secret.
+        let is_usable = |(key, value): &(String, String)| key == NAMESPACE || !value.contains("${");
+        let text = |(key, value): (&String, &Value)| (key.clone(), plain(value));
+        let mut settings: BTreeMap<_, _> =
+            sink.as_object().into_iter().flatten().map(text).filter(is_usable).collect();
+        for secret in self.url.environment() {
+            settings.remove(secret.key);
+            settings.extend(
+                operator.variable(secret.variable).map(|value| (secret.key.to_owned(), value)),
+            );
+        }
+        settings.extend(given.iter().map(text).filter(is_usable));
+        settings.extend(self.url.settings.clone());
+        block_in_place(|| Inspector::open(&self.url, &settings)).map(LakeReader).map_err(unreadable)
+    }
+}
+
+/// A read-only connection to the target. Tables are named by their qualified names in the source.
+pub(super) struct LakeReader(Inspector);
+
+impl LakeReader {
+    pub(super) fn copy_name(&self, source: &str) -> TableName {
+        let [schema, table] = self.0.copy_name(source);
+        TableName { schema, table }
+    }
+
+    pub(super) fn table(&self, source: &str) -> Result<Option<InspectedTable>, Error> {
+        block_in_place(|| self.0.table(source)).map_err(unreadable)
+    }
+
+    pub(super) const fn commit_interval(&self) -> Duration {
+        self.0.commit_interval()
+    }
+
+    pub(super) fn state(&self) -> Result<CommittedState, Error> {
+        block_in_place(|| self.0.state()).map_err(unreadable)
+    }
+}
+
+impl Inventory for LakeReader {
+    fn next_offset(&self) -> Result<u64, CommandError> {
+        Ok(self.state()?.next_offset)
+    }
+
+    fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError> {
+        let mut defects = BTreeMap::new();
+        for (source, recorded) in self.state()?.tables {
+            let defect = match self.table(&source)? {
+                Some(_) => recorded.map(Defect::Recorded),
+                None => Some(Defect::Missing),
+            };
+            defects.extend(defect.map(|defect| (source, defect)));
+        }
+        Ok(defects)
+    }
+}
+
+impl StreamedTarget for LakeReader {
+    fn name_of(&self, source: &TableName) -> TableName {
+        self.copy_name(&qualified(source))
+    }
+
+    fn columns(&self, source: &TableName) -> Result<Option<Vec<StreamedColumn>>, Error> {
+        let column = |InspectedColumn { name, type_name }| StreamedColumn { name, type_name };
+        Ok(self
+            .table(&qualified(source))?
+            .map(|table| table.columns.into_iter().map(column).collect()))
+    }
+
+    fn scan(
+        &self,
+        source: &TableName,
+        columns: &[&str],
+        take: &mut dyn FnMut(Fields),
+    ) -> Result<(), Error> {
+        block_in_place(|| self.0.scan(&qualified(source), columns, take)).map_err(unreadable)
+    }
+}
+
+fn unreadable(error: ConnectorError) -> Error {
+    let cause = match error.code {
+        "ICEBERG_UNAVAILABLE" => Cause::Connection,
+        "ICEBERG_REJECTED" => Cause::Denied,
+        _ => Cause::Statement,
+    };
+    Error { cause, code: error.code, what: format!("target: {}", error.what) }
+}

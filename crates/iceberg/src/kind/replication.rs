@@ -1,0 +1,297 @@
+//! `highwater replicate` with Iceberg tables as the target.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_control::connector::{is_history, is_set};
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::CommandError;
+use highwater_control::host::{ALLOWED_PATHS, Permission};
+use highwater_control::kind::{
+    Draft, Inventory, Refill, ReplicateOptions, SinkMatch, Target, TargetCheck, Verifier,
+    VerifyOptions, rejected,
+};
+use highwater_control::operator::Operator;
+use highwater_control::remedy;
+use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::selection::qualified;
+use highwater_control::server::Server;
+use highwater_control::server::tables::described_tables;
+use highwater_control::text::{plain, segment, shell_word};
+use highwater_verify::{Engine, Listed, TableName};
+use http::Method;
+use rustix::fs::{Access, access};
+use serde_json::{Map, Value};
+
+use super::checks::{refuse_foreign_tables, refuse_other_cluster, warn_of_generated_columns};
+use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE};
+use super::verifier::LakeVerifier;
+use super::{CLASS, readers};
+
+const VIA_ROOT: &str = "publish.via.partition.root";
+
+/// The settings with which the server may reach a target that this command cannot.
+const SERVER_ACCESS_KEYS: [&str; 2] = ["iceberg.s3.metadata.endpoint", "iceberg.tls.ca"];
+
+const S3_LOGIN_KEYS: [&str; 3] =
+    ["iceberg.s3.access.key.id", "iceberg.s3.secret.access.key", "iceberg.s3.session.token"];
+
+/// How often a new connector is asked for its first table, before a placeholder is printed instead.
+const EXAMPLE_ATTEMPTS: usize = 10;
+const EXAMPLE_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Returns true if the sink has this configuration already. Only the server can compare secrets.
+async fn is_stored(api: &dyn Server, sink: &Value) -> Result<bool, CommandError> {
+    let class = segment(sink["connector.class"].as_str().unwrap_or(CLASS));
+    let path = format!("/connector-plugins/{class}/config/validate?compare=true");
+    Ok(api.call(Method::PUT, &path, Some(sink)).await?["highwater"]["unchanged"] == true)
+}
+
+pub(super) struct IcebergTarget {
+    pub(super) target: LakeTarget,
+    /// `None` before the checks, and if only the server can read the tables.
+    pub(super) lake: Option<LakeReader>,
+}
+
+#[async_trait(?Send)]
+impl Target for IcebergTarget {
+    fn url(&self) -> String {
+        self.target.text.clone()
+    }
+
+    fn permissions(&self) -> Vec<Permission> {
+        let url = &self.target.url;
+        let folders = url.folders.iter().cloned().map(Permission::Folder);
+        let secrets =
+            url.environment().into_iter().map(|secret| Permission::Variable(secret.variable));
+        folders.chain(url.urls.iter().cloned().map(Permission::Url)).chain(secrets).collect()
+    }
+
+    fn sink_match(&self, sink: &Value) -> SinkMatch {
+        self.target.is_target_of(sink).into()
+    }
+
+    fn verifier(
+        &self,
+        _source: &Endpoint,
+        options: &VerifyOptions,
+    ) -> Result<Box<dyn Verifier>, CommandError> {
+        Ok(Box::new(LakeVerifier::new(self.target.clone(), options)?))
+    }
+
+    fn accept(&self, options: &ReplicateOptions) -> Result<(), CommandError> {
+        match PLACE_KEYS.iter().find(|key| options.sink_settings.contains_key(**key)) {
+            Some(key) => Err(CommandError::usage(format!("--sink-set cannot set {key}"))
+                .remedy("put it in the target URL")),
+            None => Ok(()),
+        }
+    }
+
+    async fn source_settings(
+        &mut self,
+        _api: &dyn Server,
+        draft: &Draft,
+    ) -> Result<Map<String, Value>, CommandError> {
+        let mut settings = draft.settings_for_names()?;
+        if draft.stored_source.is_none()
+            && !draft.source_given.contains_key(VIA_ROOT)
+            && draft.source.as_ref().is_some_and(|source| source.engine == Engine::Postgres)
+        {
+            settings.insert(VIA_ROOT.to_owned(), "true".into());
+        }
+        Ok(settings)
+    }
+
+    async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
+        match (draft.list_tables(api.operator()).await?, &draft.tables) {
+            (Some(mut source), Some(tables)) => {
+                warn_of_generated_columns(api.operator(), &mut source, tables).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn sink_config(&self, operator: &dyn Operator, draft: &Draft) -> Result<Value, CommandError> {
+        let mut config = draft.sink_config_for(self, CLASS, self.target.url.settings.clone())?;
+        self.add_secrets(operator, draft, &mut config);
+        Ok(config.into())
+    }
+
+    async fn check_sink(&mut self, api: &dyn Server, draft: &Draft) -> Result<(), CommandError> {
+        if draft.is_foreground {
+            self.create_folders()?;
+        }
+        draft.validate_sink(api).await.map_err(|error| self.with_target_remedy(error))?;
+        if !api.operator().is_local() {
+            self.check_folders()?;
+        }
+        self.lake = self.open(api.operator(), draft)?;
+        let Some(lake) = &self.lake else { return Ok(()) };
+        refuse_other_cluster(api, lake, &draft.sink_config).await?;
+        match (&draft.tables, &draft.stored_sink) {
+            (Some(tables), None) => refuse_foreign_tables(lake, &draft.sink, tables),
+            _ => Ok(()),
+        }
+    }
+
+    async fn before_creation(
+        &mut self,
+        api: &dyn Server,
+        draft: &mut Draft,
+    ) -> Result<(), CommandError> {
+        // A masked secret looks like a change, which would restart the sink.
+        if let Some(masked) = &mut draft.stored_sink
+            && *masked != draft.sink_config
+            && is_stored(api, &draft.sink_config).await?
+        {
+            masked.clone_from(&draft.sink_config);
+        }
+        Ok(())
+    }
+
+    async fn summary(&self, api: &dyn Server, draft: &Draft) -> Vec<(&'static str, String)> {
+        let example = match (&self.lake, example_table(api, draft).await) {
+            (Some(lake), Some(table)) => lake.copy_name(&table),
+            _ => TableName { schema: "NAMESPACE".to_owned(), table: "TABLE".to_owned() },
+        };
+        readers::lines(&self.target.url, &example)
+    }
+
+    fn verify_flags(&self, sink: &Value) -> Option<String> {
+        let keys = [NAMESPACE, UNFIT_VALUES].into_iter().filter(|key| !sink[key].is_null());
+        let flag =
+            |key| format!(" --sink-set {}", shell_word(&format!("{key}={}", plain(&sink[key]))));
+        (!is_history(sink)).then(|| keys.map(flag).collect())
+    }
+
+    fn copies<'a>(&'a mut self, draft: &'a Draft) -> Box<dyn TargetCheck + 'a> {
+        let inventory = self.lake.as_ref().map(|lake| lake as &dyn Inventory);
+        Box::new(Refill::new(inventory, &draft.source_config, &draft.sink_config))
+    }
+}
+
+impl IcebergTarget {
+    /// Passes on the secrets of the environment. A server in this process gets references to them,
+    /// so that they are not stored.
+    fn add_secrets(&self, operator: &dyn Operator, draft: &Draft, config: &mut Map<String, Value>) {
+        let given = &draft.options.sink_settings;
+        let reference = |name: &str| format!("${{env:{name}}}");
+        // The parts of one login, such as a key and its session token, must have the same origin.
+        for prefix in ["iceberg.s3.", "iceberg.catalog."] {
+            let mut login = self.target.url.environment();
+            login.retain(|secret| secret.key.starts_with(prefix));
+            let is_chosen = login.iter().any(|secret| {
+                let value = config.get(secret.key).and_then(Value::as_str).unwrap_or_default();
+                given.contains_key(secret.key)
+                    || value.contains("${")
+                        && !(draft.is_foreground && value == reference(secret.variable))
+            });
+            if is_chosen || login.iter().all(|secret| operator.variable(secret.variable).is_none())
+            {
+                continue;
+            }
+            for secret in login {
+                config.shift_remove(secret.key);
+                let value = operator.variable(secret.variable).map(|value| {
+                    if draft.is_foreground { reference(secret.variable) } else { value }
+                });
+                config.extend(value.map(|value| (secret.key.to_owned(), value.into())));
+            }
+        }
+    }
+
+    fn create_folders(&self) -> Result<(), CommandError> {
+        self.target.url.folders.iter().try_for_each(|folder| {
+            std::fs::create_dir_all(folder).map_err(|error| {
+                let what = format!("the folder {} cannot be created: {error}", folder.display());
+                rejected(&what, "choose another folder")
+            })
+        })
+    }
+
+    /// Checks that this process may write to each folder, or else create it.
+    fn check_folders(&self) -> Result<(), CommandError> {
+        self.target.url.folders.iter().try_for_each(|folder| {
+            let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder);
+            access(existing, Access::WRITE_OK).map_err(|error| {
+                let what = format!("the server cannot write to {}: {error}", existing.display());
+                rejected(&what, "choose a folder that the server's user may write to")
+            })
+        })
+    }
+
+    /// Replaces the general remedy for a folder that is not allowed, and for missing keys.
+    fn with_target_remedy(&self, error: CommandError) -> CommandError {
+        // The server also rejects a path that cannot be a folder, and allowing it would not help.
+        let may_be_folder = |path: &std::path::Path| {
+            !path.ancestors().any(|ancestor| ancestor.metadata().is_ok_and(|it| !it.is_dir()))
+        };
+        match self.target.url.folders.first().filter(|folder| may_be_folder(folder)) {
+            Some(folder) if error.is_about(WAREHOUSE) => {
+                let flag = format!("--allow-path {}", shell_word(&folder.to_string_lossy()));
+                let allow = format!("add it to {ALLOWED_PATHS} or start the server with {flag}");
+                error.remedy(remedy!["create the folder, and ", allow, "; then ", RETRY])
+            }
+            _ if S3_LOGIN_KEYS.iter().any(|key| error.is_about(key)) => {
+                let command = format!(
+                    "{RETRY}, with the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                );
+                let form = "enter the access key ID and the secret access key, and check again";
+                error.remedy(Remedy::either(command, form))
+            }
+            _ => error,
+        }
+    }
+
+    /// Opens the target for this command's own checks. Returns `None` if only the server can log in.
+    fn open(
+        &self,
+        operator: &dyn Operator,
+        draft: &Draft,
+    ) -> Result<Option<LakeReader>, CommandError> {
+        let sink = &draft.sink_config;
+        let opened = self.target.open(operator, sink, &draft.options.sink_settings);
+        let opened = opened.and_then(|lake| lake.state().map(|_| lake));
+        // Unless the sink has a reference or a masked secret of its own, it would fail in the same way.
+        let has_own_login = self.target.url.environment().iter().any(|secret| {
+            sink[secret.key].as_str().is_some_and(|value| {
+                operator
+                    .variable(secret.variable)
+                    .is_none_or(|own| value != own && !draft.is_foreground)
+            })
+        });
+        let is_server_only = has_own_login
+            || SERVER_ACCESS_KEYS.iter().any(|key| !sink[key].is_null())
+            || !draft.is_foreground && self.target.url.urls.is_empty();
+        match opened {
+            Ok(lake) => Ok(Some(lake)),
+            Err(error) if is_server_only && operator.is_local() => {
+                operator.warn(&format!(
+                    "this command cannot read the tables, so it relies on the sink's status: {}",
+                    error.what
+                ));
+                Ok(None)
+            }
+            Err(error) => Err(CommandError::from(error)
+                .remedy(remedy!["check the target's URL and credentials, then ", RETRY])),
+        }
+    }
+}
+
+/// Returns a source table for the printed examples.
+async fn example_table(api: &dyn Server, draft: &Draft) -> Option<String> {
+    if let Some(tables) = &draft.tables {
+        let has_roots = is_set(&draft.source_config, VIA_ROOT, "true");
+        let has_copy = |table: &&Listed| {
+            if has_roots { table.ancestors.is_empty() } else { !table.is_partitioned }
+        };
+        return tables.iter().find(has_copy).map(|table| qualified(&table.name));
+    }
+    for _ in 0..EXAMPLE_ATTEMPTS {
+        if let Some(name) = described_tables(api, &draft.name).await.unwrap_or_default().first() {
+            return Some(name.clone());
+        }
+        tokio::time::sleep(EXAMPLE_INTERVAL).await;
+    }
+    None
+}

@@ -1,0 +1,78 @@
+//! Compares a source with Iceberg tables.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_control::connector::{Connector, is_history, is_set};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{Comparison, INCOMPLETE, SourceTables, Verifier, VerifyOptions};
+use highwater_control::operator::Operator;
+use highwater_control::text::safe;
+use serde_json::{Map, Value};
+
+use super::lake::{LakeTarget, NAMESPACE, UNFIT_VALUES};
+use crate::Inspector;
+
+pub(super) struct LakeVerifier {
+    target: LakeTarget,
+    /// The operator's settings, which replace the sink's.
+    given: Map<String, Value>,
+}
+
+impl LakeVerifier {
+    /// Rejects the options that apply only to a database.
+    pub(super) fn new(target: LakeTarget, options: &VerifyOptions) -> Result<Self, CommandError> {
+        if options.copy.base.table_format.is_some() {
+            return Err(CommandError::usage("--table-format does not apply to Iceberg tables")
+                .remedy(format!(
+                    "omit it; for another namespace, add --sink-set {NAMESPACE}=NAME"
+                )));
+        }
+        if let Some(key) = options.sink_settings.keys().find(|key| !Inspector::is_setting(key)) {
+            let what = format!("--sink-set {} is not a setting of the Iceberg sink", safe(key));
+            return Err(CommandError::usage(what).remedy(format!(
+                "pass a setting such as {NAMESPACE}=NAME or {UNFIT_VALUES}=null"
+            )));
+        }
+        Ok(Self { target, given: options.sink_settings.clone() })
+    }
+}
+
+#[async_trait(?Send)]
+impl Verifier for LakeVerifier {
+    async fn connect(
+        &mut self,
+        _operator: &dyn Operator,
+        _timeout: Duration,
+    ) -> Result<bool, CommandError> {
+        let Some(folder) = self.target.url.folders.iter().find(|folder| !folder.is_dir()) else {
+            return Ok(true);
+        };
+        let what = format!("the target folder {} does not exist", safe(folder.display()));
+        Err(CommandError::unchanged(Exit::NotFound, INCOMPLETE, what).remedy(
+            "correct the target URL, and run this command on the machine that has the folder",
+        ))
+    }
+
+    fn may_be_writer(&self, sink: &Connector) -> bool {
+        self.given.get(NAMESPACE).is_none_or(|name| sink.config[NAMESPACE] == *name)
+    }
+
+    async fn compare(
+        &mut self,
+        operator: &dyn Operator,
+        mut source: SourceTables<'_>,
+        sink: Option<&Connector>,
+    ) -> Result<Comparison, CommandError> {
+        let stored = sink.and_then(|sink| sink.config.as_object());
+        let sink: Value = stored.cloned().into_iter().flatten().chain(self.given.clone()).collect();
+        if is_history(&sink) {
+            let what = "the sink writes a history of changes, which cannot be verified";
+            return Err(CommandError::usage(what)
+                .remedy("verify a target whose sink has write.mode=mirror"));
+        }
+        let lake = self.target.open(operator, &sink, &self.given)?;
+        source.options.has_null_for_unfit = is_set(&sink, UNFIT_VALUES, "null");
+        source.compare_streamed(operator, &lake, lake.commit_interval()).await
+    }
+}

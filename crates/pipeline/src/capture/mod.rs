@@ -1,0 +1,247 @@
+//! Creates a source connector, a stream of its trail and optionally a webhook.
+
+mod webhook;
+
+pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
+
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_connector::UrlForm;
+use highwater_control::connector::PASSWORD;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::host::Permission;
+use highwater_control::kind::Kinds;
+use highwater_control::operator::Operator;
+use highwater_control::remedy::RENAME;
+use highwater_control::server::{Server, existing, path, stream_path, url_flag};
+use highwater_control::text::{facts, plain, segment};
+use highwater_http_sink::AllowedUrls;
+use http::Method;
+use serde_json::{Value, json};
+
+use self::webhook::{Address, Webhook};
+use crate::source::plan::{Plan, SourceRequest, TRAIL};
+use crate::source::{checked_config, start_connector};
+
+/// The relation between an operation and the server's life, which its summary explains.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Attachment {
+    /// The server runs in the operator's process.
+    Foreground,
+    /// The operator watches a server that runs by itself.
+    Following,
+    /// The operation ends after the start.
+    Detached,
+}
+
+impl Attachment {
+    /// Returns the last sentence of a summary. `verb` names the server's work.
+    pub(crate) fn note(self, form: &dyn UrlForm, verb: &str) -> String {
+        match self {
+            Self::Foreground => foreground_note(form),
+            Self::Following => {
+                format!("Ctrl-C stops the printing. The server continues to {verb}.")
+            }
+            Self::Detached => format!("The server continues to {verb}."),
+        }
+    }
+}
+
+/// A requested capture.
+pub struct Capture {
+    plan: Plan,
+    webhook: Option<WebhookRequest>,
+}
+
+impl Capture {
+    /// Plans the capture, without contacting anything.
+    pub fn new(
+        kinds: &Kinds,
+        operator: &dyn Operator,
+        source: &SourceRequest,
+        webhook: Option<WebhookRequest>,
+    ) -> Result<Self, CommandError> {
+        let variable = |name: &str| operator.variable(name);
+        let plan = Plan::new(source, kinds, &variable)?;
+        if let Ok(source) = Endpoint::new("source", &source.url, &variable) {
+            source.report_warnings(operator);
+            source.warn_of_pooler(operator);
+        }
+        Ok(Self { plan, webhook })
+    }
+
+    /// Returns the source's connector file, which never contains the password.
+    pub fn connector_file(&self, operator: &dyn Operator) -> Result<Value, CommandError> {
+        let mut config = self.plan.config(None)?;
+        config.shift_remove("name");
+        let password_key = self.plan.key(PASSWORD);
+        let password = config.entry(password_key).or_insert_with(|| "".into());
+        if !password.as_str().is_some_and(|it| it.starts_with("${")) {
+            *password = "".into();
+            operator.note(&format!(
+                "the file has no password; if the database needs one, set {password_key} in it"
+            ));
+        }
+        config.sort_keys();
+        Ok(json!({ "name": self.plan.name, "config": config }))
+    }
+
+    /// Returns everything that the server must allow. Fails if the webhook's URL is invalid.
+    pub fn permissions(&self) -> Result<Vec<Permission>, CommandError> {
+        let addresses = self.webhook.iter().map(|webhook| Address::parse(&webhook.url));
+        addresses
+            .map(|address| address.map(|Address { origin, path }| Permission::Url(origin + &path)))
+            .collect()
+    }
+
+    /// Checks the source, the stream's name and the webhook's settings. Creates nothing.
+    pub async fn check(self, api: &dyn Server) -> Result<CheckedCapture, CommandError> {
+        let mut plan = self.plan;
+        let stored = existing(api.get(&path(&plan.name, "/config")).await)?;
+        let config = checked_config(api, &mut plan, stored.as_ref()).await?;
+        let stream = existing(api.get(&stream_path(&plan.name)).await)?;
+        let stream_trail = stream.as_ref().map(|stream| &stream["response"]["source"]["trail"]);
+        if let Some(warning) = stream_warning(&plan, &config, stream_trail, stored.is_none())? {
+            api.operator().warn(&warning);
+        }
+        let webhook = match &self.webhook {
+            Some(request) => {
+                Some(Webhook::plan(api, request, &plan.name, &config[plan.key(TRAIL)]).await?)
+            }
+            None => None,
+        };
+        Ok(CheckedCapture { plan, config, stored, is_stream_new: stream.is_none(), webhook })
+    }
+}
+
+/// Decides whether the stream of the pipeline's name can be used. `stream_trail` is the trail that
+/// it reads, if it exists.
+fn stream_warning(
+    plan: &Plan,
+    config: &Value,
+    stream_trail: Option<&Value>,
+    is_source_new: bool,
+) -> Result<Option<String>, CommandError> {
+    let name = &plan.name;
+    let follows_ids = config[FOLLOW_IDS_KEY] == "true" && !plan.given.contains_key(FOLLOW_IDS_KEY);
+    match stream_trail {
+        Some(trail) if *trail != config[plan.key(TRAIL)] => {
+            let what = format!("stream {name} already exists, and reads another source");
+            Err(CommandError::unchanged(Exit::Refused, "stream_exists", what).remedy(RENAME))
+        }
+        Some(_) if is_source_new => Ok(Some(format!(
+            "stream {name} still holds the changes of an earlier connector, and the new ones \
+             follow them. To keep them apart, {RENAME}"
+        ))),
+        None if follows_ids => Ok(Some(format!(
+            "connector {name} does not read a renamed table again. If the stream's consumers know \
+             tables only by name, add --set {FOLLOW_IDS_KEY}=false"
+        ))),
+        _ => Ok(None),
+    }
+}
+
+/// A capture that has passed its checks.
+pub struct CheckedCapture {
+    plan: Plan,
+    config: Value,
+    stored: Option<Value>,
+    is_stream_new: bool,
+    webhook: Option<Webhook>,
+}
+
+impl CheckedCapture {
+    /// Returns the name of the source connector and its stream.
+    pub fn name(&self) -> &str {
+        &self.plan.name
+    }
+
+    /// Returns the name of the webhook's sink.
+    pub fn webhook(&self) -> Option<&str> {
+        Some(&self.webhook.as_ref()?.name)
+    }
+
+    /// Returns true if the stream did not exist at the time of the checks.
+    pub const fn is_stream_new(&self) -> bool {
+        self.is_stream_new
+    }
+
+    /// Sends the webhook's test request without storing its sink.
+    pub(crate) async fn probe(
+        &self,
+        api: &dyn Server,
+        allowed: &AllowedUrls,
+    ) -> Result<(), CommandError> {
+        match &self.webhook {
+            Some(webhook) => webhook.probe(api, allowed).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Creates or resumes the parts, and returns a summary.
+    pub async fn start(
+        &self,
+        api: &dyn Server,
+        attachment: Attachment,
+    ) -> Result<String, CommandError> {
+        let Self { plan, config, stored, .. } = self;
+        start_connector(
+            api,
+            plan.form.kind(),
+            &plan.name,
+            (config, plan.key(PASSWORD)),
+            stored.as_ref(),
+        )
+        .await?;
+        if self.is_stream_new {
+            let stream = json!({ "source": { "trail": config[plan.key(TRAIL)] } });
+            api.call(Method::POST, &stream_path(&plan.name), Some(&stream)).await?;
+        }
+        let text =
+            summary(api, plan, config, stored.is_some(), &attachment.note(plan.form, "capture"))
+                .await;
+        Ok(match &self.webhook {
+            Some(webhook) => format!("{}\n{text}", webhook.start(api).await?),
+            None => text,
+        })
+    }
+}
+
+async fn summary(
+    api: &dyn Server,
+    Plan { name, database, form, .. }: &Plan,
+    config: &Value,
+    is_resumed: bool,
+    ending: &str,
+) -> String {
+    let value = |common| plain(&config[form.key(common)]);
+    let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
+    let at = url_flag(api);
+    let release = if form.needs_release() { " --drop-slot" } else { "" };
+    let mut lines = vec![
+        ("WebSocket", format!("{}{}", api.url().replacen("http", "ws", 1), stream_path(name))),
+        ("Kafka", format!("{}, topic {}", plain(&kafka["bootstrap"]), value(TRAIL))),
+        ("Status", format!("highwater connector show {name}{at}")),
+        ("Remove", format!("highwater connector delete {name}{release}{at}")),
+    ];
+    if api.get("/console/assets/icon.svg").await.is_ok() {
+        lines.push(("Console", format!("{}/console/connectors/{}", api.url(), segment(name))));
+    }
+    format!(
+        "{} database {database} at {}:{} as connector {name}\n{}\n{ending}\n",
+        if is_resumed { "Resumed capturing" } else { "Capturing" },
+        value("database.hostname"),
+        config[form.key("database.port")].as_str().unwrap_or("5432"),
+        facts(&lines),
+    )
+}
+
+/// Returns the message that tells the user that Ctrl-C stops the foreground server, and what the
+/// source database retains afterwards.
+fn foreground_note(form: &dyn UrlForm) -> String {
+    format!(
+        "Status and Remove work while this command runs. Ctrl-C stops the server. {}",
+        form.retention_note()
+    )
+}

@@ -1,0 +1,154 @@
+//! Detects writes to the source database during or after a cut-over.
+
+use highwater_control::connector::Pipeline;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{Marker, Phase};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::{Server, url_flag};
+use highwater_control::text::{indented, items, plain, printable, segment, shell_word};
+use serde_json::Value;
+
+use super::{Run, STILL_REPLICATING};
+use crate::waiting::catch_up::{self, through_outage};
+
+pub(super) const CHANGED: &str = "CUTOVER_SOURCE_CHANGED";
+
+/// Checks whether the source database has changed since the trail topic ended at `offset`. Returns
+/// a description of the first change for an error message, or `None` if there is no change.
+///
+/// First waits until the source connector has written all changes committed so far.
+async fn first_change(
+    api: &dyn Server,
+    pipeline: &Pipeline,
+    offset: u64,
+) -> Result<Option<String>, CommandError> {
+    let reached = catch_up::barrier(api, &pipeline.source.name).await?;
+    if let Some(stale) = reached.stale_tables.first() {
+        return Ok(Some(format!("table {}", plain(&stale["table"]))));
+    }
+    if reached.offset == offset {
+        return Ok(None);
+    }
+    let path = format!(
+        "/highwater/v1/topics/{}/records?from={offset}&limit=1",
+        segment(&pipeline.trail())
+    );
+    let unknown = || "a captured table".to_owned();
+    let page = match through_outage(async || api.get(&path).await).await {
+        Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
+        page => page?,
+    };
+    let Some(record) = items(&page["records"]).first() else {
+        // The offsets belong to transaction markers, unless retention has deleted records.
+        let is_complete =
+            catch_up::number(&page["from"]) == Some(offset) && page["stopped"] == "end";
+        return Ok((!is_complete).then(unknown));
+    };
+    let value: Value = serde_json::from_str(&plain(&record["value"])).unwrap_or_default();
+    Ok(Some(
+        value["source"]["table"].as_str().map_or_else(unknown, |table| format!("table {table}")),
+    ))
+}
+
+impl Run<'_> {
+    /// Fails if the source database has changed, that is, if the trail topic has a record at or
+    /// after `offset`.
+    pub(super) async fn refuse_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        offset: u64,
+    ) -> Result<(), CommandError> {
+        match first_change(self.api, pipeline, offset).await? {
+            Some(subject) => Err(self.still_written(pipeline, &subject).await),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the error that reports that the source database was written to during the cut-over.
+    pub(super) async fn still_written(
+        &mut self,
+        pipeline: &Pipeline,
+        subject: &str,
+    ) -> CommandError {
+        let statements = match self.databases.read_only_sql(pipeline).await {
+            Ok(statements) => indented(&statements),
+            Err(error) => return error,
+        };
+        let what = format!("{subject} changed in the source during the cut-over");
+        CommandError::new(Exit::Refused, CHANGED, printable(what.as_bytes())).kept(STILL_REPLICATING).remedy(format!(
+            "stop the applications, or run this SQL in the source as an administrator; then {RETRY}\n{statements}"
+        ))
+    }
+
+    /// Fails if a captured table or a large object has changed in the source since the cut-over.
+    pub(super) async fn refuse_later_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &Marker,
+    ) -> Result<(), CommandError> {
+        self.refuse_later_records(pipeline, marker).await?;
+        if let Some(copied) = &marker.large_objects
+            && self.databases.large_objects().await? != *copied
+        {
+            return Err(self.changed_later(pipeline, marker, "a large object"));
+        }
+        Ok(())
+    }
+
+    /// Fails if a captured table has changed in the source since the cut-over.
+    pub(super) async fn refuse_later_records(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &Marker,
+    ) -> Result<(), CommandError> {
+        // A barrier would wait for as long as the source is unavailable.
+        if let Err(error) = self.databases.reach_source().await {
+            let remedy = format!(
+                "{}. If the source no longer exists, delete the connectors instead:\n    {}",
+                error.remedy,
+                self.deletion(marker, "")
+            );
+            return Err(error.remedy(remedy));
+        }
+        match first_change(self.api, pipeline, marker.offset).await? {
+            Some(subject) => Err(self.changed_later(pipeline, marker, &subject)),
+            None => Ok(()),
+        }
+    }
+
+    fn changed_later(&self, pipeline: &Pipeline, marker: &Marker, subject: &str) -> CommandError {
+        let lacks = if marker.phase == Phase::Reopened { "may lack" } else { "lacks" };
+        let what = format!(
+            "{subject} has changed in the source since the cut-over, and the target {lacks} that change"
+        );
+        let remedy = format!(
+            "find the application that still uses the source, and run one of these lines\n    {}\n    \
+             {} --apply-changes  # applies them, over any newer rows of the target\n    {}",
+            self.listing(marker),
+            self.command(pipeline),
+            self.discarding(marker),
+        );
+        CommandError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
+            .kept("the pipeline, whose sink stays stopped")
+            .remedy(remedy)
+    }
+
+    /// Returns the command line that prints the source's changes since the cut-over.
+    pub(super) fn listing(&self, marker: &Marker) -> String {
+        let (trail, at) = (shell_word(&marker.trail), url_flag(self.api));
+        format!("highwater topic read {trail} --offset {}{at}  # lists the changes", marker.offset)
+    }
+
+    /// Returns the command line that removes the pipeline, whatever has changed in the source.
+    pub(super) fn discarding(&self, marker: &Marker) -> String {
+        self.deletion(marker, " --drop-slot") + "  # discards them"
+    }
+
+    fn deletion(&self, marker: &Marker, source_flags: &str) -> String {
+        let [source, sink] = [&marker.connector, &marker.sink].map(|name| shell_word(name));
+        let at = url_flag(self.api);
+        format!(
+            "highwater connector delete {sink}{at} && highwater connector delete {source}{source_flags}{at}"
+        )
+    }
+}

@@ -1,0 +1,137 @@
+//! `highwater cutover --finish`: removes the pipeline of a completed cut-over.
+
+use highwater_control::cluster::of_server;
+use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Marker, Phase, refused};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::{existing, path, url_flag};
+use highwater_control::text::{items, plain, shell_word};
+use http::Method;
+use serde_json::Value;
+
+use super::{CutoverReport, Run};
+use crate::waiting::catch_up::through_outage;
+
+/// Suffixes that are appended to the trail name to form the names of a source connector's topics.
+const TOPIC_ENDINGS: [&str; 4] = ["", ".schema", ".state", ".signals"];
+
+impl Run<'_> {
+    pub(super) async fn finish(
+        &mut self,
+        connectors: &[Connector],
+        pipelines: &[Pipeline],
+        markers: Vec<Marker>,
+    ) -> Result<CutoverReport, CommandError> {
+        let mut marker = match self.choose(pipelines) {
+            Ok(pipeline) => self.begin_removal(connectors, pipeline, markers).await?,
+            // An earlier run may have deleted the sink.
+            Err(error) => {
+                let is_wanted = |marker: &Marker| {
+                    marker.phase >= Phase::Removing
+                        && marker.database == self.source.part("dbname")
+                        && self.options.name.as_ref().is_none_or(|name| *name == marker.connector)
+                        && connectors.iter().all(|connector| connector.name != marker.sink)
+                };
+                let wanted = markers.into_iter().filter(is_wanted);
+                wanted.min_by_key(|marker| marker.phase).ok_or(error)?
+            }
+        };
+        if marker.phase == Phase::Removing {
+            let kept = "the target; the pipeline may be partly removed";
+            self.remove(&marker).await.map_err(|error| error.kept(kept))?;
+            marker.phase = Phase::Removed;
+            self.databases.store(&marker).await?;
+        }
+        Ok(CutoverReport {
+            source: marker.connector,
+            sink: marker.sink,
+            warnings: self.log.warnings(),
+            read_only_sql: Vec::new(),
+            finish: None,
+        })
+    }
+
+    /// Checks that the pipeline has been cut over and is safe to remove. Then stores the phase
+    /// `Removing` in the target database.
+    async fn begin_removal(
+        &mut self,
+        connectors: &[Connector],
+        pipeline: &Pipeline,
+        markers: Vec<Marker>,
+    ) -> Result<Marker, CommandError> {
+        let is_done = |marker: &Marker| {
+            marker.sink == pipeline.sink.name && marker.was_done && marker.is_final()
+        };
+        let Some(mut marker) = markers.into_iter().find(is_done) else {
+            let what = format!("pipeline {} has not been cut over", pipeline.source.name);
+            return Err(refused(&what, format!("first run {}", self.command(pipeline))));
+        };
+        self.stop_resumed_sink(pipeline, &mut marker).await?;
+        self.refuse_other_readers(connectors, &marker).await?;
+        self.refuse_later_changes(pipeline, &marker).await?;
+        marker.phase = Phase::Removing;
+        self.databases.store(&marker).await?;
+        Ok(marker)
+    }
+
+    async fn refuse_other_readers(
+        &self,
+        connectors: &[Connector],
+        Marker { sink, trail, .. }: &Marker,
+    ) -> Result<(), CommandError> {
+        let reads = |connector: &&Connector| {
+            connector.name != *sink && connector.list("topics").any(|topic| topic == trail)
+        };
+        let mut readers: Vec<_> =
+            connectors.iter().filter(reads).map(|own| ("connector", own.name.clone())).collect();
+        let streams = self.api.get("/services/v2/stream").await?;
+        let reads = |stream: &&Value| {
+            ["trail", "topic"].iter().any(|key| stream["details"]["source"][key] == *trail)
+        };
+        let streams = items(&streams["response"]["items"]).iter().filter(reads);
+        readers.extend(streams.map(|stream| ("stream", plain(&stream["name"]))));
+        let Some((kind, name)) = readers.first() else { return Ok(()) };
+        let delete = |(kind, name): &(&str, String)| {
+            format!("highwater {kind} delete {}{}", shell_word(name), url_flag(self.api))
+        };
+        let commands: Vec<_> = readers.iter().map(delete).collect();
+        Err(refused(
+            &format!("{kind} {name} also reads the trail {trail}"),
+            format!("if it is not needed, run {}; then {RETRY}", commands.join(" && ")),
+        ))
+    }
+
+    /// Deletes the pipeline's connectors, replication slot and topics. Skips those that are already
+    /// deleted.
+    async fn remove(&mut self, marker: &Marker) -> Result<(), CommandError> {
+        let api = self.api;
+        for (name, query) in [(&marker.sink, ""), (&marker.connector, "?release=true")] {
+            let delete =
+                async || existing(api.call(Method::DELETE, &path(name, query), None).await);
+            let answer = through_outage(delete).await?.unwrap_or_default();
+            let released = answer["released"].as_str().map(|text| format!("; {text}"));
+            self.log.say("connector", &format!("{name} deleted{}", released.unwrap_or_default()));
+        }
+        let topics = TOPIC_ENDINGS.map(|ending| format!("{}{ending}", marker.trail));
+        let delete = async || {
+            let cluster = of_server(api, None).await?;
+            for topic in &topics {
+                cluster.admin.delete_topic(topic).await?;
+            }
+            Ok::<_, CommandError>(())
+        };
+        // The brokers may need a login, or be reachable only from the server's machine.
+        match delete().await {
+            Ok(()) => self.log.say("topics", &format!("{} deleted", topics.join(", "))),
+            Err(error) => {
+                self.log.warn(&format!(
+                    "the topics {} were kept, because {}; delete them with highwater topic delete",
+                    topics.join(", "),
+                    error.what
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! Repeats a cut-over whose target may be in use.
+//!
+//! Such a run never requests a snapshot, and it ends with a stopped sink whatever fails.
+
+use highwater_control::connector::Pipeline;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Marker, Phase, refused};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::{Server, url_flag};
+use highwater_control::text::{items, plain, segment, shell_word};
+use serde_json::Value;
+
+use super::Run;
+use crate::verify::verdict::DIFFERENT;
+use crate::waiting::catch_up::{self, POLL_INTERVAL, through_outage};
+use crate::waiting::halted;
+
+/// The `op` and a description of each record that can remove or replace many rows of other writers.
+const SWEEPING: [(&str, &str); 4] = [
+    ("ddl", "a schema change"),
+    ("t", "a TRUNCATE"),
+    ("snapshot_begin", "a snapshot"),
+    ("r", "a snapshot"),
+];
+
+/// Returns true if the trail has a record with this `op` from the offset `from` on.
+async fn has_record(
+    api: &dyn Server,
+    trail: &str,
+    mut from: u64,
+    op: &str,
+) -> Result<bool, CommandError> {
+    let (trail, text) = (segment(trail), segment(&format!(r#""op":"{op}""#)));
+    loop {
+        let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit=1&q={text}");
+        let page = through_outage(async || api.get(&path).await).await?;
+        // A row can contain the same text. A truncated record cannot be parsed, and counts as a match.
+        let is_match = |record: &Value| {
+            let value: Value = serde_json::from_str(&plain(&record["value"])).unwrap_or_default();
+            value.get("payload").unwrap_or(&value)["op"].as_str().is_none_or(|own| own == op)
+        };
+        if items(&page["records"]).iter().any(is_match) {
+            return Ok(true);
+        }
+        match catch_up::number(&page["next"]) {
+            Some(next) if page["stopped"] != "end" => from = next,
+            _ => return Ok(false),
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Continues from the marker of an earlier cut-over. With `--apply-changes`, or if the sink was
+    /// resumed, the target is checked again.
+    pub(super) async fn repeat(
+        &mut self,
+        pipeline: &Pipeline,
+        mut marker: Marker,
+    ) -> Result<Marker, CommandError> {
+        self.stop_resumed_sink(pipeline, &mut marker).await?;
+        if self.options.apply_changes {
+            let applied = self.apply_changes(pipeline, &mut marker).await;
+            if marker.phase == Phase::Applying {
+                self.close_target(pipeline, &mut marker).await?;
+            }
+            applied.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
+        }
+        if marker.phase == Phase::Reopened {
+            let checked = self.check_again(pipeline, &mut marker).await;
+            checked.map_err(|error| self.about_live_target(pipeline, &marker, error))?;
+        }
+        Ok(marker)
+    }
+
+    /// Stops a sink that somebody has resumed, or that an interrupted run has left running.
+    pub(super) async fn stop_resumed_sink(
+        &self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        if marker.phase == Phase::Applying || !self.is_sink_stopped(pipeline).await? {
+            self.close_target(pipeline, marker).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops the sink, and stores the phase in which it refuses to start.
+    async fn close_target(
+        &self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        marker.phase = Phase::Reopened;
+        let stopped = self.stop_sink(pipeline).await;
+        let stored = self.databases.store(marker).await;
+        stopped.map_err(|error| {
+            let (sink, at) = (shell_word(&marker.sink), url_flag(self.api));
+            error
+                .kept("the sink, which may still write to the live target")
+                .remedy(format!("highwater connector stop {sink}{at}"))
+        })?;
+        stored.map_err(|error| self.about_live_target(pipeline, marker, error))
+    }
+
+    /// Lets the stopped sink apply everything that the source has committed. If the marker's phase
+    /// is then [`Phase::Applying`], the sink may be running.
+    async fn apply_changes(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
+        self.databases.reach_source().await?;
+        let end = catch_up::barrier(api, &source.name).await?.offset;
+        self.refuse_sweeping_changes(marker).await?;
+        self.log.say("changes", "resuming the sink; after an interruption, run this command again");
+        (marker.phase, marker.until) = (Phase::Applying, end);
+        self.databases.store(marker).await?;
+        self.resume_sink(pipeline).await?;
+        while self.is_sink_stopped(pipeline).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        tokio::select! {
+            confirmed = catch_up::confirmed(api, &sink.name, end) => confirmed?,
+            error = halted(api, &sink.name) => return Err(error),
+        }
+        marker.offset = end;
+        self.log.say("barrier", "the target has the source's changes");
+        Ok(())
+    }
+
+    /// Fails if a change since the cut-over could remove rows that applications wrote to the target.
+    async fn refuse_sweeping_changes(&self, marker: &Marker) -> Result<(), CommandError> {
+        for (op, description) in SWEEPING {
+            if has_record(self.api, &marker.trail, marker.offset, op).await? {
+                let what = format!(
+                    "the source's changes include {description}, which could remove data that applications wrote to the target"
+                );
+                let remedy = format!(
+                    "copy the changes that you need by hand, and discard the others\n    {}\n    {}",
+                    self.listing(marker),
+                    self.discarding(marker)
+                );
+                return Err(refused(&what, remedy));
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_again(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        if self.options.apply_changes {
+            self.refuse_later_records(pipeline, marker).await?;
+        } else {
+            self.refuse_later_changes(pipeline, marker).await?;
+        }
+        let checked = self.run_steps(pipeline, marker).await;
+        // `--finish` must know of the large objects that were copied, even if a later step failed.
+        let stored = self.databases.store(marker).await;
+        checked.and(stored)
+    }
+
+    /// Adapts an error to a live target, in which a snapshot would delete the applications' rows.
+    fn about_live_target(
+        &self,
+        pipeline: &Pipeline,
+        marker: &Marker,
+        error: CommandError,
+    ) -> CommandError {
+        let error = error.kept("the target, which applications may be using; the sink is stopped");
+        if error.code != DIFFERENT && !error.remedy.contains("highwater snapshot") {
+            return error;
+        }
+        if !marker.was_done {
+            return error.remedy(format!("correct the differences in the target, then {RETRY}"));
+        }
+        error.remedy(format!(
+            "rows that applications wrote to the target differ from the source. Correct any other \
+             difference in the target, and remove the pipeline:\n    {} --finish",
+            self.command(pipeline)
+        ))
+    }
+}

@@ -1,0 +1,296 @@
+//! Prepares a target for use by applications, and stops its sink. The target stores the progress,
+//! so that an interrupted cut-over can be repeated.
+//!
+//! `decision` has the choices. `steps` completes and verifies the target, and `changes` detects
+//! writes to the source. `live_target` repeats a cut-over without harm to the applications' data.
+//! `finish` removes the pipeline.
+
+mod changes;
+mod decision;
+mod finish;
+mod live_target;
+mod steps;
+
+use std::time::Duration;
+
+use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{CutoverLog, CutoverTarget, Kinds, Marker, Phase, Target, refused};
+use highwater_control::server::{Server, path, url_flag};
+use highwater_control::text::{items, shell_word};
+use http::Method;
+
+use self::decision::Entry;
+use self::steps::names_of;
+use crate::membership::between;
+use crate::waiting::catch_up::{POLL_INTERVAL, through_outage};
+use crate::waiting::goal::Goal;
+use crate::waiting::halted;
+
+/// The note that an error message includes if the cut-over failed before stopping the sink.
+const STILL_REPLICATING: &str =
+    "the pipeline, which continues to replicate; the source is still the live database";
+
+/// The operator's choices for a cut-over.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct CutoverOptions {
+    /// The source connector, if several pipelines connect the databases.
+    pub name: Option<String>,
+    /// Whether to remove the pipeline of a completed cut-over.
+    pub finish: bool,
+    /// Whether any note or rejected definition refuses the cut-over.
+    pub strict: bool,
+    /// Whether to succeed although the target rejects essential definitions.
+    pub accept_rejected: bool,
+    /// Whether to apply the source's changes since a completed cut-over.
+    pub apply_changes: bool,
+    /// The limit on each statement.
+    pub statement_timeout: Duration,
+}
+
+/// The result of a cut-over, or of the removal of its pipeline.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct CutoverReport {
+    /// The source connector.
+    pub source: String,
+    /// The sink.
+    pub sink: String,
+    /// The warnings that were reported.
+    pub warnings: Vec<String>,
+    /// The statements that keep applications from writing to the source.
+    pub read_only_sql: Vec<String>,
+    /// The command that removes the pipeline. `None` if it has been removed.
+    pub finish: Option<String>,
+}
+
+/// A requested cut-over.
+pub struct Cutover<'a> {
+    options: CutoverOptions,
+    source: Endpoint,
+    target: Box<dyn Target>,
+    databases: Box<dyn CutoverTarget + 'a>,
+    log: &'a CutoverLog<'a>,
+}
+
+impl<'a> Cutover<'a> {
+    /// Parses the URLs, without contacting anything.
+    pub fn new(
+        kinds: &Kinds,
+        log: &'a CutoverLog<'a>,
+        [source_url, target_url]: [&str; 2],
+        options: CutoverOptions,
+    ) -> Result<Self, CommandError> {
+        let source = kinds.source_database(source_url, log.operator)?;
+        let kind = kinds.target(target_url)?;
+        let target = kind.target(target_url, log.operator)?;
+        let databases = target.cutover(&source, log, options.statement_timeout);
+        let databases = databases.ok_or_else(|| Kinds::read_only(kind, "target"))?;
+        Ok(Self { options, source, target, databases, log })
+    }
+
+    /// Runs the steps that remain.
+    pub async fn run(self, api: &dyn Server) -> Result<CutoverReport, CommandError> {
+        let Self { options, source, target, databases, log } = self;
+        let connectors = Connector::all(&api.get("/connectors?expand=info").await?);
+        let pipelines = between(&connectors, &source, &*target);
+        let mut run = Run { api, options, source, databases, log };
+        Box::pin(run.perform(&connectors, &pipelines)).await
+    }
+}
+
+/// The state of one run.
+struct Run<'a> {
+    api: &'a dyn Server,
+    options: CutoverOptions,
+    /// The source's address. Only `databases` connects to it.
+    source: Endpoint,
+    databases: Box<dyn CutoverTarget + 'a>,
+    log: &'a CutoverLog<'a>,
+}
+
+impl Run<'_> {
+    async fn perform(
+        &mut self,
+        connectors: &[Connector],
+        pipelines: &[Pipeline],
+    ) -> Result<CutoverReport, CommandError> {
+        if let Ok(pipeline) = self.choose(pipelines) {
+            self.databases.adopt(&pipeline.sink.config);
+        }
+        let markers = self.databases.markers().await?;
+        if self.options.finish {
+            return self.finish(connectors, pipelines, markers).await;
+        }
+        let pipeline = self.choose(pipelines)?;
+        let marker = markers.into_iter().find(|marker| marker.sink == pipeline.sink.name);
+        let is_stopped = self.is_sink_stopped(pipeline).await?;
+        let marker = match decision::entry(marker, is_stopped, &self.options) {
+            Entry::Prepare => Box::pin(self.prepare(pipeline)).await?,
+            Entry::Switch(marker) => marker,
+            Entry::Repeat(marker) => Box::pin(self.repeat(pipeline, marker)).await?,
+            Entry::RemovalBegun => {
+                let what = format!("the removal of pipeline {} has begun", pipeline.source.name);
+                return Err(refused(&what, format!("run {} --finish", self.command(pipeline))));
+            }
+            Entry::NotCutOver => {
+                let what = format!("pipeline {} has not been cut over", pipeline.source.name);
+                return Err(refused(&what, "omit --apply-changes"));
+            }
+        };
+        self.switch(pipeline, marker).await?;
+        for other in pipelines.iter().filter(|other| other.sink.name != pipeline.sink.name) {
+            if other.has_same_hosts && !self.is_sink_stopped(other).await? {
+                let name = shell_word(&other.source.name);
+                self.log.warn(&format!(
+                    "another pipeline still writes to the target; run this command with --name {name}"
+                ));
+            }
+        }
+        self.report(pipeline).await
+    }
+
+    /// Selects the pipeline to cut over: the one named by `--name`, or else the only pipeline
+    /// between the source and target databases.
+    fn choose<'p>(&self, pipelines: &'p [Pipeline]) -> Result<&'p Pipeline, CommandError> {
+        if let Some(pipeline) = decision::wanted(pipelines, self.options.name.as_deref()) {
+            return Ok(pipeline);
+        }
+        let (source, target) = (self.source.part("dbname"), self.databases.database());
+        if pipelines.is_empty() {
+            let what =
+                format!("no pipeline of {} replicates {source} into {target}", self.api.url());
+            return Err(refused(&what, "").exit(Exit::NotFound).remedy(
+                "check that the source URL comes first, and pass the server of highwater replicate with --url or --data-dir",
+            ));
+        }
+        let flags = pipelines.iter().map(|own| format!("--name {}", shell_word(&own.source.name)));
+        Err(refused(
+            &format!("the arguments do not identify one pipeline from {source} into {target}"),
+            format!(
+                "check the URLs' hosts and ports, or add {}",
+                flags.collect::<Vec<_>>().join(" or ")
+            ),
+        ))
+    }
+
+    async fn resume_sink(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
+        let path = path(&pipeline.sink.name, "/resume");
+        through_outage(async || self.api.call(Method::PUT, &path, None).await).await.map(drop)
+    }
+
+    /// Stops the sink, and waits until its tasks have ended.
+    async fn stop_sink(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
+        let path = path(&pipeline.sink.name, "/stop");
+        through_outage(async || self.api.call(Method::PUT, &path, None).await).await?;
+        while !self.is_sink_stopped(pipeline).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Waits for the target to catch up, and prepares and verifies it while the sink runs.
+    async fn prepare(&mut self, pipeline: &Pipeline) -> Result<Marker, CommandError> {
+        let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
+        decision::refuse_kept_rows(sink)?;
+        let login = self.databases.reach_source().await?;
+        // A marker beside a running sink is from a cut-over that did not stop the sink.
+        if !self.is_sink_stopped(pipeline).await? {
+            self.databases.remove_marker(&sink.name).await?;
+        }
+        let mut goal = Goal::new(login, self.databases.copies(pipeline));
+        let mut progress = api.operator().progress();
+        progress.say("waiting for the target to catch up");
+        let offset = tokio::select! {
+            reached = Box::pin(goal.reach(api, pipeline.names())) => reached?,
+            error = halted(api, &sink.name) => return Err(error),
+            error = halted(api, &source.name) => return Err(error),
+        };
+        drop((goal, progress));
+        self.log.say("barrier", "the target has caught up");
+        let mut marker = Marker::new(pipeline, self.source.part("dbname"), offset);
+        if let Err(error) = self.run_steps(pipeline, &mut marker).await {
+            // A change of the source explains most failures of a step, so it is reported instead.
+            let changed = self.refuse_changes(pipeline, offset).await.err();
+            let error = changed.filter(|own| own.code == changes::CHANGED).unwrap_or(error);
+            return Err(error.kept(STILL_REPLICATING));
+        }
+        self.databases.store(&marker).await?;
+        Ok(marker)
+    }
+
+    /// Completes the cut-over: stops the sink, and creates the remaining schema objects in the
+    /// target database.
+    ///
+    /// Fails if the source database has changed since the target was verified.
+    async fn switch(
+        &mut self,
+        pipeline: &Pipeline,
+        mut marker: Marker,
+    ) -> Result<(), CommandError> {
+        let sink = &pipeline.sink.name;
+        if marker.phase == Phase::Verified {
+            self.stop_sink(pipeline).await?;
+            match self.refuse_changes(pipeline, marker.offset).await {
+                Err(error) if error.code == changes::CHANGED => {
+                    self.resume_sink(pipeline).await?;
+                    self.databases.remove_marker(sink).await?;
+                    return Err(error);
+                }
+                checked => checked.map_err(|error| error.kept("the sink, which is stopped"))?,
+            }
+            marker.phase = Phase::Stopped;
+            self.databases.store(&marker).await?;
+        } else {
+            self.refuse_later_changes(pipeline, &marker).await?;
+        }
+        if !marker.was_done {
+            let kept = |error: CommandError| {
+                error.kept("the sink, which is stopped; the cut-over is not complete")
+            };
+            self.databases.reach_source().await.map_err(kept)?;
+            let rejected = self.databases.create_definitions(pipeline, true).await.map_err(kept)?;
+            self.refuse_rejected(&rejected).await.map_err(kept)?;
+            if !rejected.is_empty() {
+                self.log.warn(&format!(
+                    "the target rejected {}; create these before applications use the target",
+                    names_of(&rejected)
+                ));
+            }
+        }
+        if marker.phase < Phase::Done {
+            (marker.phase, marker.was_done) = (Phase::Done, true);
+            self.databases.store(&marker).await?;
+        }
+        self.log.say("sink", &format!("connector {sink} is stopped"));
+        Ok(())
+    }
+
+    /// Returns true once the sink and all its tasks have stopped.
+    async fn is_sink_stopped(&self, pipeline: &Pipeline) -> Result<bool, CommandError> {
+        let path = path(&pipeline.sink.name, "/status");
+        let status = through_outage(async || self.api.get(&path).await).await?;
+        Ok(status["connector"]["state"] == "STOPPED"
+            && items(&status["tasks"]).iter().all(|task| task["state"] != "RUNNING"))
+    }
+
+    async fn report(&mut self, pipeline: &Pipeline) -> Result<CutoverReport, CommandError> {
+        Ok(CutoverReport {
+            source: pipeline.source.name.clone(),
+            sink: pipeline.sink.name.clone(),
+            warnings: self.log.warnings(),
+            read_only_sql: self.databases.read_only_sql(pipeline).await?,
+            finish: Some(self.command(pipeline) + " --finish"),
+        })
+    }
+
+    /// Returns the `highwater cutover` command line for this pipeline, with passwords omitted.
+    fn command(&self, pipeline: &Pipeline) -> String {
+        let [source, target] =
+            [self.source.url(true), self.databases.url()].map(|url| shell_word(&url));
+        let name = shell_word(&pipeline.source.name);
+        format!("highwater cutover {source} {target} --name {name}{}", url_flag(self.api))
+    }
+}

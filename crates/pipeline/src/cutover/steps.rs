@@ -1,0 +1,111 @@
+//! The steps between the target's catching up and the stop of the sink. Each is safe to repeat.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use highwater_control::connector::Pipeline;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Marker, Rejected, refused};
+use highwater_control::remedy::RETRY;
+use highwater_control::text::indented;
+use highwater_verify::{CopyOptions, Listed, NoteKind, Options};
+
+use super::{Run, decision};
+use crate::source::report_new_warnings;
+use crate::verify::{ignore_hidden_columns, report, verdict};
+
+impl Run<'_> {
+    /// Prepares and verifies a target that has the trail's records before the marker's offset. Updates
+    /// the marker's hash of the source's large objects, but does not store the marker.
+    pub(super) async fn run_steps(
+        &mut self,
+        pipeline: &Pipeline,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        self.refuse_changes(pipeline, marker.offset).await?;
+        let is_live = marker.is_final();
+        // The source's definitions could replace those of a live target.
+        let mut rejected = if is_live {
+            Vec::new()
+        } else {
+            self.databases.create_definitions(pipeline, false).await?
+        };
+        let all = self.databases.source_tables().await?;
+        let mut options = CopyOptions::from(Options {
+            recheck: Duration::ZERO,
+            statement_timeout: self.options.statement_timeout,
+            ..Options::default()
+        });
+        ignore_hidden_columns(self.api, &pipeline.source.name, &all, &mut options).await?;
+        self.databases.complete(pipeline, &all, &mut options, marker).await?;
+        self.refuse_changes(pipeline, marker.offset).await?;
+        self.verify(pipeline, &all, &options, marker.large_objects.is_some() && !is_live).await?;
+        self.databases.warn_of_hidden_definitions(pipeline).await?;
+        // An object of another kind may depend on one that is created after the sink has stopped.
+        rejected.retain(|object| object.is_essential);
+        self.refuse_rejected(&rejected).await
+    }
+
+    async fn verify(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &CopyOptions,
+        has_copied_large_objects: bool,
+    ) -> Result<(), CommandError> {
+        let comparison = self.databases.compare(pipeline, all, options).await?;
+        if let Err(error) = verdict::outcome(&comparison, Some(pipeline), all, false) {
+            self.log.operator.note(&report::text(&comparison, false));
+            // The connector knows why it does not capture a table.
+            report_new_warnings(self.api, &pipeline.source.name, &HashSet::new()).await;
+            return Err(error);
+        }
+        // The source connector captures neither of these, and the earlier steps have made them equal.
+        if self.databases.has_sequence_moved(pipeline, all, options).await? {
+            return Err(self.still_written(pipeline, "a sequence").await);
+        }
+        if has_copied_large_objects
+            && comparison.notes.iter().any(|note| note.kind == NoteKind::LargeObject)
+        {
+            return Err(self.still_written(pipeline, "a large object").await);
+        }
+        for report in &comparison.reports {
+            let hidden = report.ignored_columns.iter();
+            for column in hidden.filter(|name| options.ignores(&report.source, name)) {
+                self.log.warn(&format!(
+                    "the target lacks the values of {}.{column}, which the pipeline excludes or masks",
+                    report.source
+                ));
+            }
+        }
+        comparison.notes.iter().for_each(|note| self.log.warn(&note.what));
+        verdict::outcome(&comparison, Some(pipeline), all, self.options.strict)?;
+        self.log.say("verify", &format!("{} tables are equal", comparison.reports.len()));
+        Ok(())
+    }
+
+    /// Fails unless the options tolerate that the target lacks the `rejected` definitions.
+    pub(super) async fn refuse_rejected(
+        &mut self,
+        rejected: &[Rejected],
+    ) -> Result<(), CommandError> {
+        if decision::tolerates(rejected, &self.options) {
+            return Ok(());
+        }
+        let flag = if self.options.strict { "replace --strict with" } else { "add" };
+        let mut remedy = format!(
+            "fix the cause in the warning above, then {RETRY}. To cut over without these objects, {flag} --accept-rejected"
+        );
+        let grants = self.databases.grants().await?;
+        if !grants.is_empty() {
+            remedy +=
+                ". If a privilege is missing, run this SQL in the target as an administrator\n";
+            remedy += &indented(&grants);
+        }
+        Err(refused(&format!("the target rejected {}", names_of(rejected)), remedy))
+    }
+}
+
+pub(super) fn names_of(rejected: &[Rejected]) -> String {
+    rejected.iter().map(|object| object.name.as_str()).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,205 @@
+//! Lists a PostgreSQL, MySQL or MariaDB source's tables and columns, each with the text that selects
+//! it on the command line.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::operator::Operator;
+use highwater_control::selection::{name_filter, selected};
+use highwater_verify::{Engine, Listed, TableName};
+use serde::Serialize;
+use serde_json::Value;
+
+const MAX_TABLES: usize = 1_000;
+const MAX_COLUMNS: usize = 20_000;
+
+const POSTGRES_COLUMNS: &str = "\
+    SELECT nspname, relname, attname, format_type(atttypid, atttypmod),
+        EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
+            AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))::int
+    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE attnum > 0 AND NOT attisdropped AND c.oid IN (
+        SELECT t.oid FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
+        WHERE (s.nspname::text, t.relname::text) IN (VALUES {tables}))
+    ORDER BY attnum";
+
+const MYSQL_COLUMNS: &str = "\
+    SELECT table_schema, table_name, column_name, data_type, column_key = 'PRI'
+    FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
+
+/// A table that the source offers.
+#[derive(Serialize)]
+pub struct Table {
+    name: String,
+    /// The table's name in `--tables`.
+    argument: String,
+    /// The approximate number of rows (rule U1).
+    rows: Option<String>,
+    columns: Vec<Column>,
+    #[serde(skip)]
+    listed: Listed,
+}
+
+#[derive(Serialize)]
+struct Column {
+    name: String,
+    /// The column's name in `--exclude-columns`.
+    argument: String,
+    #[serde(rename = "type")]
+    type_name: String,
+    /// Whether the column identifies a row, so that it cannot be excluded.
+    is_key: bool,
+}
+
+/// The tables that a source offers. A partitioned table stands for its partitions.
+pub(super) struct Catalog {
+    pub(super) tables: Vec<Table>,
+}
+
+/// A table or a column that a configuration selects.
+struct Match<'a> {
+    name: String,
+    argument: &'a str,
+}
+
+impl Catalog {
+    /// Lists the tables that `config` captures. Returns `None` if there are too many.
+    pub(super) async fn read(
+        operator: &dyn Operator,
+        source: &mut Endpoint,
+        config: &Value,
+    ) -> Result<Option<Self>, CommandError> {
+        let mut database = source.connect(operator, STATEMENT_TIMEOUT).await?;
+        let engine = database.engine;
+        let mut roots = selected(config, &database.tables().await?)?;
+        let captured: BTreeSet<_> = roots.iter().map(|table| table.name.clone()).collect();
+        roots.retain(|table| !table.ancestors.iter().any(|name| captured.contains(name)));
+        if roots.len() > MAX_TABLES {
+            return Ok(None);
+        } else if roots.is_empty() {
+            return Ok(Some(Self { tables: Vec::new() }));
+        }
+        let pair = |Listed { name, .. }: &Listed| {
+            format!("({}, {})", engine.literal(&name.schema), engine.literal(&name.table))
+        };
+        let sql = match engine {
+            Engine::Postgres => POSTGRES_COLUMNS
+                .replace("{tables}", &roots.iter().map(pair).collect::<Vec<_>>().join(", ")),
+            Engine::MySql => MYSQL_COLUMNS.to_owned(),
+        };
+        let rows = database.rows(&format!("{sql} LIMIT {}", MAX_COLUMNS + 1)).await?;
+        if rows.len() > MAX_COLUMNS {
+            return Ok(None);
+        }
+        let mut columns: BTreeMap<TableName, Vec<Column>> = BTreeMap::new();
+        for row in rows.into_iter().flat_map(<[String; 5]>::try_from) {
+            let [schema, table, name, type_name, is_key] = row;
+            let table = TableName { schema, table };
+            let argument = column_argument(engine, &table, &name);
+            let column = Column { name, argument, type_name, is_key: is_key == "1" };
+            columns.entry(table).or_default().push(column);
+        }
+        let estimates = BTreeMap::from_iter(database.row_estimates().await.unwrap_or_default());
+        let table = |listed: Listed| Table {
+            name: listed.name.to_string(),
+            argument: table_argument(engine, &listed.name),
+            rows: estimates.get(&listed.name).map(ToString::to_string),
+            columns: columns.remove(&listed.name).unwrap_or_default(),
+            listed,
+        };
+        Ok(Some(Self { tables: roots.into_iter().map(table).collect() }))
+    }
+
+    /// Fails unless `config` captures exactly `tables`, if there are any, and excludes exactly
+    /// `columns`. A connector ignores case, and a column may have been renamed since it was listed.
+    pub(super) fn confirm(
+        &self,
+        config: &Value,
+        tables: &[String],
+        columns: &[String],
+    ) -> Result<(), CommandError> {
+        let all: Vec<_> = self.tables.iter().map(|table| table.listed.clone()).collect();
+        let names: BTreeSet<_> =
+            selected(config, &all)?.into_iter().map(|table| table.name).collect();
+        let excluded = name_filter(config, "column")?.exclude;
+        let (mut matched_tables, mut matched_columns) = (Vec::new(), Vec::new());
+        for table in self.tables.iter().filter(|table| names.contains(&table.listed.name)) {
+            matched_tables.push(Match { name: table.name.clone(), argument: &table.argument });
+            for Column { name, argument, .. } in &table.columns {
+                let name = format!("{}.{name}", table.name);
+                matched_columns.extend(excluded.matches(&name).then_some(Match { name, argument }));
+            }
+        }
+        if !tables.is_empty() {
+            require_same("table", tables, &matched_tables)?;
+        }
+        require_same("column", columns, &matched_columns)
+    }
+}
+
+fn require_same(kind: &str, wanted: &[String], matched: &[Match<'_>]) -> Result<(), CommandError> {
+    let refused = |what: String| CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what);
+    let mut remaining: Vec<&str> = wanted.iter().map(String::as_str).collect();
+    for Match { name, argument } in matched {
+        let Some(at) = remaining.iter().position(|own| own == argument) else {
+            let what = format!(
+                "the connector cannot tell {kind} {name} from another {kind} with a similar name"
+            );
+            return Err(refused(what).remedy("choose both or neither, or rename one of them"));
+        };
+        remaining.swap_remove(at);
+    }
+    match remaining.first() {
+        Some(name) => Err(refused(format!("the source no longer has the {kind} {name}"))
+            .remedy("review the tables and columns, because it may have another name now")),
+        None => Ok(()),
+    }
+}
+
+/// Replaces the characters that a flag cannot express with `*`, which matches any text.
+fn expressible(name: &str) -> String {
+    let inner = name.len() - name.trim_start().len()..name.trim_end().len();
+    let letter = |(at, letter): (usize, char)| {
+        let is_plain = inner.contains(&at) && !letter.is_control() && !",\"`".contains(letter);
+        if is_plain { letter } else { '*' }
+    };
+    name.char_indices().map(letter).collect()
+}
+
+fn table_argument(engine: Engine, name: &TableName) -> String {
+    let [schema, table] = [&name.schema, &name.table].map(|part| expressible(part));
+    match engine {
+        Engine::MySql if schema.contains('.') => format!("`{schema}`.{table}"),
+        _ => format!("{schema}.{table}"),
+    }
+}
+
+fn column_argument(engine: Engine, table: &TableName, column: &str) -> String {
+    let is_word = column.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
+    let quote = if is_word { "" } else { "\"" };
+    format!("{}.{quote}{}{quote}", table_argument(engine, table), expressible(column))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unusual_name_has_an_argument_without_separators() {
+        let table = TableName { schema: "my.shop".into(), table: "a,\"b\" c ".into() };
+        assert_eq!(table_argument(Engine::Postgres, &table), "my.shop.a**b* c*");
+        assert_eq!(column_argument(Engine::MySql, &table, "x.y"), "`my.shop`.a**b* c*.\"x.y\"");
+    }
+
+    #[test]
+    fn a_selection_must_match_neither_more_nor_less_than_was_chosen() {
+        let matched = |names: &[&'static str]| -> Vec<_> {
+            names.iter().map(|name| Match { name: (*name).to_owned(), argument: name }).collect()
+        };
+        let compared = |names| require_same("table", &["s.a".to_owned()], &matched(names));
+        assert!(compared(&["s.a"]).is_ok());
+        assert!(compared(&["s.a", "s.A"]).unwrap_err().what.contains("cannot tell table s.A"));
+        assert!(compared(&[]).unwrap_err().what.contains("no longer has"));
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds the connectors, the stream and the trail that exist under a pipeline's name.
+//!
+//! The commands resume and change an existing pipeline. These routes only create new ones, because
+//! an existing trail can hold the tables and columns that the request leaves out.
+
+use std::collections::BTreeSet;
+
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{Server, existing, path, stream_path};
+use highwater_control::text::items;
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use crate::membership::{sink_name, webhook_name};
+use crate::source::plan::MAX_NAME;
+
+/// The highest number that is appended to a taken name.
+const MAX_SUFFIX: usize = 20;
+
+/// The names of the pipelines that this server is creating.
+static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// Keeps a second request from creating a pipeline of the same name. Its command would adopt the
+/// first one's connectors, and replace their excluded columns and their destination.
+pub(super) struct Reservation(String);
+
+impl Reservation {
+    pub(super) fn new(name: &str) -> Result<Self, CommandError> {
+        if RESERVED.lock().insert(name.to_owned()) {
+            return Ok(Self(name.to_owned()));
+        }
+        let what = format!("an earlier request is still creating the pipeline {name}");
+        Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what)
+            .remedy("look for it in the overview, or choose another name"))
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        RESERVED.lock().remove(&self.0);
+    }
+}
+
+/// A connector, a stream or a topic.
+#[derive(Serialize)]
+pub struct Part {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    name: String,
+    /// A connector's state.
+    state: Option<String>,
+}
+
+/// Returns the parts that exist of the pipeline `name`.
+pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<Part>, CommandError> {
+    let mut parts = Vec::new();
+    for name in [name.to_owned(), sink_name(name), webhook_name(name)] {
+        if existing(api.get(&path(&name, "/config")).await)?.is_some() {
+            let status = api.get(&path(&name, "/status")).await.unwrap_or_default();
+            let state = [&status["tasks"][0], &status["connector"]]
+                .into_iter()
+                .find_map(|part| part["state"].as_str().map(str::to_owned));
+            parts.push(Part { kind: "connector", name, state });
+        }
+    }
+    let stateless = |kind| Part { kind, name: name.to_owned(), state: None };
+    if existing(api.get(&stream_path(name)).await)?.is_some() {
+        parts.push(stateless("stream"));
+    }
+    let topics = api.get("/highwater/v1/topics").await?;
+    if items(&topics["topics"]).iter().any(|topic| topic["name"] == name) {
+        parts.push(stateless("topic"));
+    }
+    Ok(parts)
+}
+
+fn listed(parts: &[Part]) -> String {
+    parts.iter().map(|part| format!("{} {}", part.kind, part.name)).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) async fn require_free(api: &dyn Server, name: &str) -> Result<(), CommandError> {
+    let parts = parts(api, name).await?;
+    if parts.is_empty() {
+        return Ok(());
+    }
+    let what = format!("the name {name} is in use, by {}", listed(&parts));
+    Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(
+        "choose another name; if these remain from an interrupted start, resume or delete them",
+    ))
+}
+
+/// Returns `name`, or else the first of `name_2`, `name_3` and so on that is free.
+pub(super) async fn first_free(api: &dyn Server, name: &str) -> Result<String, CommandError> {
+    let numbered = (2..=MAX_SUFFIX).map(|number| format!("{name:.0$}_{number}", MAX_NAME - 3));
+    for candidate in [name.to_owned()].into_iter().chain(numbered) {
+        if parts(api, &candidate).await?.is_empty() {
+            return Ok(candidate);
+        }
+    }
+    require_free(api, name).await.map(|()| name.to_owned())
+}
+
+/// Makes the error of a failed start say which parts it has left.
+pub(super) fn with_parts(error: CommandError, parts: &[Part]) -> CommandError {
+    if parts.is_empty() {
+        return error;
+    }
+    let mut error = error.kept(format!("these were created and remain: {}", listed(parts)));
+    match error.details.removal.take() {
+        Some(commands) => error.removable_by(commands),
+        None => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_of_parts_keeps_the_commands_that_remove_them() {
+        let parts = [Part { kind: "topic", name: "shop".to_owned(), state: None }];
+        let kept = |error| with_parts(error, &parts).kept;
+        assert_eq!(kept(CommandError::usage("w")), "these were created and remain: topic shop");
+        assert_eq!(
+            kept(CommandError::usage("w").removable_by("delete".to_owned())),
+            "these were created and remain: topic shop; to remove them: delete"
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! A request for a new pipeline, and the command that is equivalent to it. No I/O but for the
+//! resolution of paths.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::{AllowedPaths, mask_url_passwords};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{DestinationRequest, Field, Form, Kinds, TargetKind};
+use highwater_control::login::Login;
+use highwater_control::text::shell_word;
+use serde::{Deserialize, Serialize};
+
+use crate::capture::SECRET_VARIABLE;
+use crate::source::plan::SourceRequest;
+
+const STREAM: &str = "stream";
+const WEBHOOK: &str = "webhook";
+
+/// A requested pipeline. It has no `Debug`, because it holds passwords.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PipelineRequest {
+    /// The source's URL.
+    pub source: String,
+    /// The source's password, if its URL has none.
+    pub password: String,
+    /// The pipeline's name. Empty means the first free name that begins with the database's.
+    pub name: String,
+    /// The tables, as for `--tables`.
+    pub tables: Vec<String>,
+    /// The columns to leave out, as for `--exclude-columns`.
+    pub exclude_columns: Vec<String>,
+    /// Whether each table and column must select exactly one entry of the source's list.
+    pub exact: bool,
+    /// The destination.
+    pub destination: DestinationRequest,
+}
+
+/// Returns the form of each destination that a request can name.
+pub fn forms(kinds: &Kinds) -> Vec<Form> {
+    let choice = Field::new(
+        "A stream",
+        "Applications read the changes over WebSocket, or with a Kafka client.",
+    );
+    let mut stream = Form::new(STREAM, choice);
+    stream.passed = "The database passed the checks, and the stream's name is free.";
+
+    let choice = Field::new(
+        "A webhook",
+        "Your server receives the rows, and then each change, as signed HTTP requests.",
+    );
+    let url = Field::new(
+        "Webhook URL",
+        "It must be under a URL in the server's `worker.allowed_urls`. Check sends it one test request without a row.",
+    );
+    let mut webhook = Form::new(WEBHOOK, choice).with_url(url, "https://HOST/PATH");
+    webhook.secret = Some(Field::new(
+        "Signing secret",
+        "Begins with whsec_. Leave this empty to have one generated.",
+    ));
+    webhook.passed = "The database passed the checks, and the receiver accepted the test request.";
+    [stream, webhook].into_iter().chain(kinds.targets().map(TargetKind::form)).collect()
+}
+
+/// The destination after its URL has been validated.
+pub(super) enum Destination {
+    Stream,
+    Webhook(String),
+    Copy { login: Box<Login>, overwrite: bool },
+}
+
+/// A request whose URLs cannot reach the server's files, variables or identity.
+pub struct Admitted {
+    pub(super) source: SourceRequest,
+    pub(super) login: Login,
+    pub(super) is_exact: bool,
+    pub(super) destination: Destination,
+    variables: BTreeMap<String, String>,
+}
+
+impl Admitted {
+    /// Validates a request, and separates its secrets from its URLs.
+    pub fn new(
+        request: PipelineRequest,
+        kinds: &Kinds,
+        allowed: &AllowedPaths,
+    ) -> Result<Self, CommandError> {
+        let PipelineRequest { source, password, name, tables, exclude_columns, exact, destination } =
+            request;
+        if tables.iter().chain(&exclude_columns).any(|name| name.contains(',')) {
+            return Err(CommandError::usage("the name of a table or column contains a comma")
+                .remedy("write * in place of the comma"));
+        }
+        let kind_name = destination.kind.as_deref().unwrap_or(STREAM);
+        let known: Vec<_> = forms(kinds).iter().map(|form| form.name).collect();
+        if !known.contains(&kind_name) {
+            let what = "the destination's type is unknown";
+            return Err(CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what)
+                .remedy(format!("use one of {}", known.join(", "))));
+        }
+        let login = Login::source(kinds.source(&source)?, &source, &password, allowed)?;
+        let mut variables = login.variables.clone();
+        let url = destination.url.trim();
+        let destination = match kinds.targets().find(|kind| kind.form().name == kind_name) {
+            None if kind_name == STREAM => Destination::Stream,
+            _ if url.is_empty() => {
+                return Err(
+                    CommandError::usage("the destination has no URL").remedy("enter its URL")
+                );
+            }
+            None => {
+                variables.insert(SECRET_VARIABLE.to_owned(), destination.secret.trim().to_owned());
+                Destination::Webhook(url.to_owned())
+            }
+            Some(kind) => {
+                let is_database = kind.form().is_database;
+                if is_database {
+                    // This names a product that can only be a source.
+                    kinds.target(url)?;
+                }
+                let login = Box::new(kind.admit(&destination, allowed)?);
+                variables.extend(login.variables.clone());
+                Destination::Copy { login, overwrite: is_database && destination.overwrite }
+            }
+        };
+        variables.retain(|_, value| !value.is_empty());
+        let name = Some(name).filter(|name| !name.is_empty());
+        let source = SourceRequest {
+            url: login.url.clone(),
+            tables,
+            exclude_columns,
+            name,
+            ..SourceRequest::default()
+        };
+        Ok(Self { source, login, is_exact: exact, destination, variables })
+    }
+
+    /// Returns the secrets, under the names of the variables from which a command takes them.
+    pub(super) const fn variables(&self) -> &BTreeMap<String, String> {
+        &self.variables
+    }
+
+    /// Returns the equivalent command for a shell, without its passwords.
+    pub(super) fn command_line(&self) -> String {
+        let option = |name: &str, value: &str| {
+            let separator = if value.starts_with('-') { '=' } else { ' ' };
+            format!(" {name}{separator}{}", shell_word(&mask_url_passwords(value)))
+        };
+        let SourceRequest { name, tables, exclude_columns, .. } = &self.source;
+        let mut flags: String = name.iter().map(|name| option("--name", name)).collect();
+        for (name, list) in [("--tables", tables), ("--exclude-columns", exclude_columns)] {
+            flags.extend((!list.is_empty()).then(|| option(name, &list.join(","))));
+        }
+        let source = shell_word(&self.login.shown);
+        match &self.destination {
+            Destination::Stream => format!("highwater capture {source}{flags} --count 0"),
+            Destination::Webhook(url) => {
+                format!("highwater capture {source}{flags}{} --count 0", option("--webhook", url))
+            }
+            Destination::Copy { login, overwrite } => {
+                flags.extend(overwrite.then_some(" --overwrite"));
+                format!("highwater replicate {source} {}{flags} --detach", shell_word(&login.shown))
+            }
+        }
+    }
+}

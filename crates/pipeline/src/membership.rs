@@ -1,0 +1,42 @@
+//! Decides which connectors form a pipeline. No I/O.
+
+use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::endpoint::Endpoint;
+use highwater_control::kind::{SinkMatch, Target};
+
+/// Returns the name of the sink that `highwater replicate` creates for a source.
+pub(crate) fn sink_name(source: &str) -> String {
+    format!("{source}-sink")
+}
+
+/// Returns the name of the sink that `highwater capture --webhook` creates for a source.
+pub(crate) fn webhook_name(source: &str) -> String {
+    format!("{source}-webhook")
+}
+
+/// Returns the pipelines from `source` to `target`. Databases are matched by name, not by host.
+pub(crate) fn between(all: &[Connector], source: &Endpoint, target: &dyn Target) -> Vec<Pipeline> {
+    let [host, port, database] = source.place();
+    let pipeline = |sink: &Connector| {
+        let evidence = Some(target.sink_match(&sink.config)).filter(|it| *it != SinkMatch::No)?;
+        let feeder = all.iter().find(|own| {
+            own.config["topic.prefix"].as_str().is_some_and(|trail| sink.config["topics"] == trail)
+                && own.captures(database)
+        })?;
+        let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());
+        pipeline.has_same_hosts = evidence == SinkMatch::Exact
+            && feeder.config["database.hostname"] == host
+            && feeder.config["database.port"].as_str().is_none_or(|own| own == port);
+        Some(pipeline)
+    };
+    all.iter().filter_map(pipeline).collect()
+}
+
+/// Returns true if a sink writes to `target`. For the source's own sink, the database's name is
+/// enough, because a host can have several names.
+pub(crate) fn writes_to(sink: &Connector, source: &str, target: &dyn Target) -> bool {
+    match target.sink_match(&sink.config) {
+        SinkMatch::SameName => sink.name == sink_name(source),
+        evidence => evidence == SinkMatch::Exact,
+    }
+}

@@ -1,0 +1,38 @@
+//! Rejects the options that a pipeline's source or target cannot honour. No I/O.
+
+use highwater_connector::SourceKind;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Form, ReplicateOptions, SchemaLevel};
+
+pub(super) fn check(
+    options: &ReplicateOptions,
+    source: &dyn SourceKind,
+    target: &Form,
+) -> Result<(), CommandError> {
+    let copies_schema = options.schema.is_some_and(|level| level != SchemaLevel::None);
+    let for_databases = [
+        (
+            copies_schema,
+            "--schema",
+            "the tables get their columns and key, and have no indexes or constraints",
+        ),
+        (options.dry_run, "--dry-run", "it prints SQL, and this sink runs none"),
+        (
+            options.overwrite,
+            "--overwrite",
+            "the sink writes only tables that it created, so drop any other table of the same name",
+        ),
+    ];
+    for (is_given, flag, reason) in for_databases {
+        if is_given && !target.is_database {
+            let what = format!("{flag} does not apply to {} tables", target.choice.label);
+            return Err(CommandError::usage(what).remedy(format!("omit {flag}; {reason}")));
+        }
+    }
+    if copies_schema && !source.is_queryable() {
+        let what = format!("--schema cannot copy the definitions of {}", source.product());
+        return Err(CommandError::usage(what)
+            .remedy("omit --schema; new tables get their columns and primary key"));
+    }
+    Ok(())
+}

@@ -1,0 +1,77 @@
+//! Reads the progress and the warnings of a running pipeline.
+
+use std::collections::HashSet;
+
+use highwater_control::connector::Connectors;
+use highwater_control::error::CommandError;
+use highwater_control::server::status::warnings;
+use highwater_control::server::watch::Watch;
+use highwater_control::server::{Server, own_path, path};
+use highwater_control::text::{items, plain};
+use highwater_control::units::grouped;
+use serde_json::{Value, json};
+
+use crate::waiting::catch_up::through_outage;
+
+/// Returns the pipeline's progress. 64-bit numbers are strings (rule U1), and unknown ones are null.
+pub async fn progress_of(api: &dyn Server, names: Connectors<'_>) -> Result<Value, CommandError> {
+    through_outage(async || state(api, names).await).await
+}
+
+async fn state(
+    api: &dyn Server,
+    Connectors { source, sink, .. }: Connectors<'_>,
+) -> Result<Value, CommandError> {
+    let status = async |name| api.get(&path(name, "/status")).await;
+    let overview = async |name| api.get(&own_path(name, "/overview")).await;
+    let statuses = [status(source).await?, status(sink).await?];
+    let tasks = statuses.each_ref().map(|status| &status["tasks"][0]);
+    let [read, written] = tasks.map(|task| &task["highwater"]["facts"]);
+    let source_state = tasks[0].get("state").unwrap_or(&statuses[0]["connector"]["state"]);
+    let (reading, writing) = (overview(source).await?, overview(sink).await?);
+    let lags = [&reading, &writing].map(|overview| overview["lag_seconds"].as_f64());
+    Ok(json!({
+        "source": source,
+        "sink": sink,
+        "source_state": source_state,
+        "snapshot_table": read["snapshot_table"],
+        "snapshot_rows": read["snapshot_rows"],
+        "snapshot_rows_estimate": read["snapshot_rows_estimate"],
+        "snapshot_tables_left": null,
+        "seconds_left": null,
+        "rows_written": written["rows_written"],
+        "lag_records": writing["lag_records"],
+        "lag_seconds": lags.into_iter().flatten().reduce(f64::max),
+        "caught_up": false,
+    }))
+}
+
+/// Warns of records that a connector has skipped, because "caught up" suggests a complete copy.
+pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: Connectors<'_>) {
+    for name in [source, sink] {
+        let overview = api.get(&own_path(name, "/overview")).await.unwrap_or_default();
+        let Some(count) = overview["skipped"].as_str().filter(|count| *count != "0") else {
+            continue;
+        };
+        api.operator().warn(&format!(
+            "the target may differ from the source; records that {name} has skipped since it started: {}",
+            grouped(count)
+        ));
+    }
+}
+
+/// Returns the source connector's outdated warnings: those that say that a table is being read in a
+/// snapshot, although that snapshot has ended.
+pub async fn finished_snapshot_warnings(api: &dyn Server, source: &str) -> HashSet<String> {
+    let status = Watch::new(api, source).status().await.unwrap_or_default();
+    let report = api.get(&own_path(source, "/snapshots")).await.unwrap_or_default();
+    let is_finished = |warning: &&str| {
+        let Some(start) = warning.strip_suffix(" is read in a snapshot") else { return false };
+        let mut entries = items(&report["tables"]).iter();
+        !entries.any(|entry| {
+            entry["state"] != "completed"
+                && start.ends_with(&format!("; {}", plain(&entry["table"])))
+        })
+    };
+    warnings(&status).into_iter().filter(is_finished).map(str::to_owned).collect()
+}

@@ -1,0 +1,189 @@
+//! Interprets the findings of a source's checks. No I/O.
+
+use highwater_connector::{FindingCause, SourceKind};
+use highwater_control::connector::PASSWORD;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::remedy;
+use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::server::findings::keys;
+use highwater_control::text::plain;
+use serde_json::Value;
+
+use super::plan::{EXCLUDED_COLUMNS, Plan, TABLES};
+
+/// The text by which a PostgreSQL source's error shows that a statement waited too long for a lock.
+const LOCK_TIMEOUT: &str = "(SQLSTATE 55P03)";
+
+/// The findings as they count for a requested configuration.
+pub(super) struct Review {
+    pub(super) findings: Vec<Value>,
+    /// Whether some checks did not finish.
+    pub(super) is_busy: bool,
+    /// Whether the request changes the excluded columns.
+    pub(super) has_new_exclusions: bool,
+}
+
+impl Review {
+    /// Turns the warnings that suggest a mistyped name into errors. `stored` is the configuration
+    /// of an existing connector.
+    pub(super) fn of(
+        plan: &Plan,
+        config: &Value,
+        stored: Option<&Value>,
+        mut findings: Vec<Value>,
+    ) -> Result<Self, CommandError> {
+        let old_list = stored.map(|stored| &stored[EXCLUDED_COLUMNS]);
+        let has_new_exclusions =
+            plan.excludes_columns && old_list != Some(&config[EXCLUDED_COLUMNS]);
+        let is_busy = findings.extract_if(.., |finding| is_busy(finding)).count() > 0;
+        // The task only warns of a mistyped column, and captures it.
+        if is_busy && has_new_exclusions {
+            let what =
+                "the source is busy, so the names of the excluded columns cannot be confirmed";
+            return Err(CommandError::unchanged(Exit::Failed, "SOURCE_SILENT", what)
+                .remedy(remedy!["wait until its locks or its load have ended, then ", RETRY]));
+        }
+        // A running connector only warns of these, but a mistyped list would stop capturing tables.
+        let tables_key = plan.key(TABLES);
+        if stored.is_some_and(|stored| stored[tables_key] != config[tables_key]) {
+            let is_of_tables = |it: &&mut Value| {
+                it["severity"] != "note"
+                    && cause_of(plan.form.kind(), it) == Some(FindingCause::TableUnusable)
+            };
+            findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
+        }
+        if has_new_exclusions {
+            reject_unmatched_columns(&mut findings, &plain(&config[EXCLUDED_COLUMNS]));
+        }
+        for text in
+            findings.iter_mut().filter_map(Value::as_object_mut).flat_map(|it| it.values_mut())
+        {
+            if let (Value::String(text), true) = (text, plan.given.contains_key(tables_key)) {
+                *text = text.replace(tables_key, "--tables");
+            }
+        }
+        Ok(Self { findings, is_busy, has_new_exclusions })
+    }
+
+    /// Returns the step that follows the findings' own remedies.
+    pub(super) fn next_step(&self, kind: &dyn SourceKind) -> Remedy {
+        let advice = self.findings.iter().find_map(|finding| match cause_of(kind, finding)? {
+            FindingCause::ForeignPosition(advice) => Some(advice),
+            _ => None,
+        });
+        match advice {
+            Some(advice) => remedy![RETRY, ". ", Remedy::either(advice, "Or choose another name")],
+            None => RETRY.into(),
+        }
+    }
+}
+
+fn cause_of(kind: &dyn SourceKind, finding: &Value) -> Option<FindingCause> {
+    kind.cause_of(finding["code"].as_str()?)
+}
+
+/// Returns true if the source accepted the login, but locks or load delay the checks. The task
+/// repeats them.
+fn is_busy(finding: &Value) -> bool {
+    finding["code"] == "SOURCE_SILENT" || plain(&finding["what"]).contains(LOCK_TIMEOUT)
+}
+
+/// Returns true if another password may help.
+pub(super) fn is_login_refused(
+    kind: &dyn SourceKind,
+    findings: &[Value],
+    password_key: &str,
+) -> bool {
+    findings.iter().any(|finding| {
+        cause_of(kind, finding) == Some(FindingCause::LoginRefused)
+            || is_about(finding, password_key).unwrap_or_else(|| is_refusal_in_0_3(finding))
+    })
+}
+
+/// Turns the warning about a pattern of `list` that matches no column into an error, because the
+/// column that a mistyped name was meant to hide would be captured.
+fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
+    for finding in findings {
+        if is_about(finding, EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(finding, list))
+        {
+            finding["severity"] = "error".into();
+            finding["do"] =
+                "correct the column's name: --exclude-columns takes TABLE.COLUMN".into();
+        }
+    }
+}
+
+/// Returns `None` for a finding without keys. Servers and plugins up to release 0.3.0 send none, so
+/// the caller must then recognize their wording, which can no longer change.
+fn is_about(finding: &Value, key: &str) -> Option<bool> {
+    finding["keys"].is_array().then(|| keys(finding).any(|own| own == key))
+}
+
+fn is_refusal_in_0_3(finding: &Value) -> bool {
+    match finding["code"].as_str() {
+        // This code also reports TLS errors.
+        Some("SQLSERVER_LOGIN") => plain(&finding["do"]).contains(PASSWORD),
+        _ => plain(&finding["what"]).contains("ORA-01017"),
+    }
+}
+
+fn is_unmatched_in_0_3(finding: &Value, list: &str) -> bool {
+    let what = plain(&finding["what"]);
+    what.contains("matches no") && list.split(',').any(|pattern| what.contains(pattern))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::source::tests::plan;
+
+    fn is_rejected(finding: Value) -> bool {
+        let mut findings = [finding];
+        reject_unmatched_columns(&mut findings, "t.email,t.crad");
+        findings[0]["severity"] == "error"
+    }
+
+    #[test]
+    fn a_mistyped_exclusion_is_rejected_in_any_wording() {
+        assert!(is_rejected(json!({ "what": "reworded", "keys": ["a", EXCLUDED_COLUMNS] })));
+        assert!(!is_rejected(json!({ "what": "t.email2 matches no column", "keys": ["a"] })));
+    }
+
+    #[test]
+    fn a_mistyped_exclusion_is_rejected_with_a_0_3_server() {
+        for what in [
+            "the column pattern t.crad matches no column of a captured table",
+            "the rule for t.other, t.crad matches no captured column",
+            "the column pattern t.crad matches no captured column",
+        ] {
+            assert!(is_rejected(json!({ "what": what })), "{what}");
+            assert!(!is_rejected(json!({ "what": what.replace("crad", "masked") })), "{what}");
+        }
+    }
+
+    #[test]
+    fn only_rejected_credentials_ask_for_a_password() {
+        for (finding, expected) in [
+            (json!({ "code": "PG_LOGIN_REFUSED" }), true),
+            (json!({ "code": "SQLSERVER_LOGIN", "keys": [PASSWORD] }), true),
+            (json!({ "code": "SQLSERVER_LOGIN", "do": "enable TLS on the server" }), false),
+            (json!({ "keys": ["database.user"] }), false),
+            // Release 0.3.0.
+            (json!({ "code": "SQLSERVER_LOGIN", "do": "check database.password" }), true),
+            (json!({ "what": "ORA-01017: invalid username/password" }), true),
+        ] {
+            let findings = [finding];
+            assert_eq!(
+                is_login_refused(
+                    plan(&["postgres://u@h/d"]).unwrap().form.kind(),
+                    &findings,
+                    PASSWORD
+                ),
+                expected,
+                "{findings:?}"
+            );
+        }
+    }
+}

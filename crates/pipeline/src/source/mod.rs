@@ -1,0 +1,122 @@
+//! Checks and starts the source connector of a pipeline.
+//!
+//! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
+
+mod findings;
+pub(crate) mod plan;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::HashSet;
+
+use highwater_connector::SourceKind;
+use highwater_control::connector::PASSWORD;
+use highwater_control::error::CommandError;
+use highwater_control::operator::Event;
+use highwater_control::remedy::{RETRY, Remedy};
+use highwater_control::server::Server;
+use highwater_control::server::configs::{self, changed_keys};
+use highwater_control::server::findings::prerequisites;
+use highwater_control::server::status::{doing, failure, warnings};
+use highwater_control::server::watch::{Watch, resume};
+use highwater_control::text::plain;
+use http::Method;
+use serde_json::{Value, json};
+
+use self::findings::{Review, is_login_refused};
+use self::plan::Plan;
+
+pub use plan::SourceRequest;
+
+/// Builds the source connector's configuration, and has the server check it against the database.
+/// Prompts for a password if the database requires one. Creates nothing.
+pub(crate) async fn checked_config(
+    api: &dyn Server,
+    plan: &mut Plan,
+    stored: Option<&Value>,
+) -> Result<Value, CommandError> {
+    let operator = api.operator();
+    let kind = plan.form.kind();
+    let [password_key, user_key] = [PASSWORD, "database.user"].map(|common| plan.key(common));
+    let with_password = Remedy::password(plan.form.password_variable(), "the password");
+    loop {
+        let config = Value::from(plan.config(stored)?);
+        let checked = configs::check(api, &plan.name, &config, true).await;
+        // A source that requires a password does not try to log in without one.
+        let lacks_password = config[password_key].is_null()
+            && checked.as_ref().is_err_and(|error| error.is_about(password_key));
+        let findings = match checked {
+            Err(_) if lacks_password && operator.can_prompt() => Vec::new(),
+            Err(error) if lacks_password => return Err(error.remedy(with_password)),
+            checked => checked?.unwrap_or_default(),
+        };
+        let review = Review::of(plan, &config, stored, findings)?;
+        if review.is_busy {
+            operator.report(Event::SourceBusy);
+        }
+        let needs_password =
+            lacks_password || is_login_refused(kind, &review.findings, password_key);
+        if needs_password && !plan.given.contains_key(password_key) && operator.can_prompt() {
+            let prompt = format!("Password for user {}:", plain(&config[user_key]));
+            plan.given.insert(password_key.to_owned(), operator.ask_password(&prompt)?.into());
+            continue;
+        }
+        operator.report(Event::Findings(&review.findings));
+        let next = if needs_password { with_password } else { review.next_step(kind) };
+        prerequisites(&review.findings, next)?;
+        if review.has_new_exclusions && stored.is_some() {
+            operator.warn("values that were captured before this exclusion stay in the trail and in its targets");
+        }
+        return Ok(config);
+    }
+}
+
+/// Creates the connector, or updates and resumes an existing one, and waits until it runs.
+/// `password` is the configuration key of the connector's password.
+pub(crate) async fn start_connector(
+    api: &dyn Server,
+    kind: &dyn SourceKind,
+    name: &str,
+    (config, password): (&Value, &str),
+    stored: Option<&Value>,
+) -> Result<(), CommandError> {
+    let mut watch = Watch::new(api, name);
+    if let Some(stored) = stored {
+        let status = watch.status().await?;
+        let mut changed = changed_keys(config, stored, password);
+        // Only a login tells whether the stored password is outdated.
+        if stored[password] != config[password] {
+            let findings = configs::check(api, name, stored, true).await.ok().flatten();
+            changed.extend(
+                findings.is_none_or(|it| is_login_refused(kind, &it, password)).then_some(password),
+            );
+        }
+        if !changed.is_empty() {
+            api.operator().note(&format!("connector {name}: replacing {}", changed.join(", ")));
+        }
+        if !changed.is_empty() || failure(name, &status, RETRY).is_some() {
+            watch = configs::reconfigure(api, Method::PUT, name, config, true).await?.1;
+        }
+        if matches!(status["connector"]["state"].as_str(), Some("PAUSED" | "STOPPED")) {
+            watch = resume(api, name, true).await?;
+        }
+    } else {
+        api.call(Method::POST, "/connectors", Some(&json!({ "name": name, "config": config })))
+            .await?;
+    }
+    // A new slot waits for open transactions, and the stream needs the trail.
+    loop {
+        if let Some(status) = watch.settled().await? {
+            return failure(name, &status, RETRY).map_or(Ok(()), Err);
+        }
+        api.operator().note(&format!("connector {name}: {}", doing(&watch.status().await?)));
+    }
+}
+
+/// Reports a connector's current warnings, except those in `seen`.
+pub async fn report_new_warnings(api: &dyn Server, name: &str, seen: &HashSet<String>) {
+    let status = Watch::new(api, name).status().await.unwrap_or_default();
+    for note in warnings(&status).into_iter().filter(|note| !seen.contains(*note)) {
+        api.operator().warn(note);
+    }
+}

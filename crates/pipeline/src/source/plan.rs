@@ -1,0 +1,376 @@
+//! Derives the source connector's configuration from the arguments of `highwater capture` or
+//! `highwater replicate`. No I/O.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+use highwater_control::endpoint::{Endpoint, invalid_url};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::Kinds;
+use highwater_control::remedy::{RENAME, Remedy};
+use highwater_database::{unwrapped_url, url_scheme};
+use serde_json::{Map, Value};
+
+pub(crate) const EXCLUDED_COLUMNS: &str = "column.exclude.list";
+pub(crate) const TABLES: &str = "table.include.list";
+pub(crate) const TRAIL: &str = "topic.prefix";
+
+/// A stream's name has at most this many characters.
+pub(crate) const MAX_NAME: usize = 32;
+
+/// The operator's description of a source. It has no `Debug`, because the URL can hold a password.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct SourceRequest {
+    /// The database's URL.
+    pub url: String,
+    /// The tables. Empty means all, or those of an earlier run.
+    pub tables: Vec<String>,
+    /// The columns that never leave the source connector.
+    pub exclude_columns: Vec<String>,
+    /// The pipeline's name. The default is the database's.
+    pub name: Option<String>,
+    /// Further settings of the connector.
+    pub settings: Map<String, Value>,
+    /// Whether the connector may write one topic per table instead of a trail.
+    pub allows_table_topics: bool,
+}
+
+/// The name and settings of the source connector to create or update, derived from the command-line
+/// arguments.
+pub(crate) struct Plan {
+    pub(crate) name: String,
+    pub(crate) database: String,
+    pub(crate) form: &'static dyn UrlForm,
+    /// The connector settings that the user gave. They override the settings of an existing
+    /// connector.
+    pub(crate) given: Map<String, Value>,
+    /// Whether `--exclude-columns` is given.
+    pub(crate) excludes_columns: bool,
+    /// Default connector settings, used only when the connector is new.
+    defaults: BTreeMap<String, String>,
+    /// Whether the arguments select tables or databases. If so, that selection replaces the
+    /// selection of an existing connector.
+    has_selection: bool,
+    /// The table include list for `--tables` as release 0.2.0 built it, which ignored the schema in
+    /// the URL. An existing connector with exactly this list keeps it.
+    plain_tables: Option<Value>,
+}
+
+impl Plan {
+    pub(crate) fn new(
+        request: &SourceRequest,
+        kinds: &Kinds,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, CommandError> {
+        let form = kinds.source(&request.url)?;
+        let UrlSettings { database, connection: mut keys, has_several_databases } =
+            form.settings(unwrapped_url(&request.url), environment).map_err(|cause| {
+                invalid_url("database", &cause).remedy(format!("write it as {}", form.syntax()))
+            })?;
+        let tables_key = form.key(TABLES);
+        let name = request.name.clone().unwrap_or_else(|| name_for(&database));
+        if name != name_for(&name) {
+            let what = format!(
+                "the name must be 2 to {MAX_NAME} letters, digits, - or _, and start with a letter"
+            );
+            let advice = Remedy::either("use --name ", "use the name ").then(name_for(&name));
+            return Err(CommandError::usage(what).remedy(advice));
+        }
+        if has_several_databases {
+            if !request.allows_table_topics {
+                let what = "the URL lists several databases, but a trail holds one";
+                return Err(CommandError::usage(what).remedy(
+                    "run this command once for each database; or, for one connector with per-table \
+                     topics, add --print and pass the output to highwater connector create --file",
+                ));
+            }
+            keys.insert("topic.routing".to_owned(), "table".to_owned());
+        }
+        let source = Endpoint::new("source", &request.url, environment);
+        let qualified = |tables: &[String]| {
+            source.as_ref().map_or_else(|_| tables.to_vec(), |source| source.tables(tables))
+        };
+        let tables = qualified(&request.tables);
+        let mut lists = BTreeMap::from_iter(table_lists(form, &database, &tables)?);
+        // The tables of the URL's schema are only a default.
+        let schema_tables = request.tables.is_empty().then(|| lists.remove(tables_key)).flatten();
+        keys.extend(lists);
+        let mut plain = table_lists(form, &database, &request.tables)?.into_iter();
+        let plain_tables = plain.find(|(key, _)| key == tables_key).map(|(_, list)| list.into());
+        let mut given: Map<_, _> =
+            keys.into_iter().map(|(key, value)| (key, value.into())).collect();
+        let set = request.settings.clone();
+        let has_selection = !request.tables.is_empty()
+            || [tables_key, form.database_key()].iter().any(|key| set.contains_key(*key));
+        let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
+        let excludes_columns = !request.exclude_columns.is_empty();
+        if excludes_columns {
+            if let Some(catalog) = form.kind().unconfirmed_columns() {
+                return Err(unconfirmable_columns(form.kind().product(), catalog));
+            }
+            if set.contains_key(EXCLUDED_COLUMNS) {
+                let what = format!("--exclude-columns cannot be combined with {EXCLUDED_COLUMNS}");
+                return Err(CommandError::usage(what).remedy("omit one of them"));
+            }
+            let list = column_list(&request.exclude_columns, |table| {
+                let mut lists = form.table_settings(&database, &qualified(&[table.to_owned()]));
+                lists.remove(tables_key).unwrap_or_default()
+            })?;
+            given.insert(EXCLUDED_COLUMNS.to_owned(), list.into());
+        }
+        given.extend(set);
+        if !writes_trail(&given) && !request.allows_table_topics {
+            return Err(CommandError::usage(
+                "this command reads a trail, so topic.routing must be trail",
+            )
+            .remedy(
+                "pass the output of highwater capture --print to highwater connector create --file",
+            ));
+        }
+        let mut defaults =
+            BTreeMap::from([("connector.class".to_owned(), url_scheme(&request.url))]);
+        defaults.extend(form.defaults(&name));
+        defaults.extend(["name", form.key(TRAIL)].map(|key| (key.to_owned(), name.clone())));
+        // A table include list cannot be combined with an exclude list.
+        defaults.extend(schema_tables.map(|list| match given.contains_key("table.exclude.list") {
+            true => ("schema.include.list".to_owned(), list.replace(r"\..*", "")),
+            false => (tables_key.to_owned(), list),
+        }));
+        Ok(Self {
+            name,
+            database,
+            form,
+            given,
+            excludes_columns,
+            defaults,
+            has_selection,
+            plain_tables,
+        })
+    }
+
+    /// Makes a new connector compress its records, which suits a trail that only Highwater reads.
+    pub(crate) fn compressed(mut self) -> Self {
+        self.defaults.insert("producer.override.compression.type".to_owned(), "zstd".to_owned());
+        self
+    }
+
+    /// Translates a common configuration key, such as [`PASSWORD`], into the name that this type of
+    /// source connector uses.
+    pub(crate) fn key(&self, common: &'static str) -> &'static str {
+        self.form.key(common)
+    }
+
+    /// Returns the connector's complete configuration. `stored` is the configuration of an existing
+    /// connector with the same name.
+    ///
+    /// # Errors
+    /// Fails if the existing connector captures another database, because its stored offset would
+    /// be meaningless in the requested database.
+    pub(crate) fn config(
+        &self,
+        stored: Option<&Value>,
+    ) -> Result<Map<String, Value>, CommandError> {
+        let defaults =
+            self.defaults.iter().map(|(key, value)| (key.clone(), value.as_str().into()));
+        let mut config =
+            stored.and_then(Value::as_object).cloned().unwrap_or_else(|| defaults.collect());
+        let database = self.form.database_key();
+        let first = |it: &Value| {
+            it.as_str().and_then(|it| it.split(',').next()).map_or_else(|| it.clone(), Value::from)
+        };
+        let differs = |key: &&str| {
+            config.get(*key).is_some_and(|it| Some(first(it)) != self.given.get(*key).map(first))
+        };
+        let is_changed = |key: &&str| {
+            let [old, new] = [&config, &self.given]
+                .map(|settings| settings.get(*key).and_then(Value::as_str).unwrap_or_default());
+            stored.is_some() && old != new
+        };
+        let address = [self.key("database.hostname"), self.key("database.port"), database];
+        let key = address.into_iter().find(differs);
+        let key = key.or_else(|| self.form.identity_keys().iter().copied().find(is_changed));
+        if let Some(key) =
+            key.or((stored.is_some() && !config.contains_key(database)).then_some("class"))
+        {
+            let name = &self.name;
+            let what = format!("connector {name} already exists, with another {key}");
+            return Err(CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(format!(
+                "add --name NAME to capture this database too; if the database has moved, change the \
+                 connector with highwater connector patch {name} KEY=VALUE"
+            )));
+        }
+        if stored.is_some() && !writes_trail(&config) {
+            let what = format!("connector {} already exists, and writes no trail", self.name);
+            return Err(
+                CommandError::unchanged(Exit::Refused, "CONNECTOR_EXISTS", what).remedy(RENAME)
+            );
+        }
+        // Without --tables, the earlier run's tables stay, and with them their databases.
+        let tables_key = self.key(TABLES);
+        let has_plain_tables =
+            stored.is_some() && config.get(tables_key) == self.plain_tables.as_ref();
+        let is_kept = |key: &str| {
+            key == database && stored.is_some() && !self.has_selection
+                || key == tables_key && has_plain_tables && self.plain_tables.is_some()
+        };
+        config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
+        Ok(config)
+    }
+}
+
+/// Returns the settings that select the tables of `--tables`, or all tables of the database.
+pub(crate) fn table_lists(
+    form: &dyn UrlForm,
+    database: &str,
+    tables: &[String],
+) -> Result<Vec<(String, String)>, CommandError> {
+    if tables.iter().any(|table| table.trim().is_empty()) {
+        return Err(CommandError::usage("--tables has an empty name")
+            .remedy("write --tables orders,customers"));
+    }
+    let lists = form.table_settings(database, tables).into_iter();
+    Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
+}
+
+/// Some sources report a mistyped column only after their start, when the values are captured.
+fn unconfirmable_columns(product: &str, catalog: &str) -> CommandError {
+    CommandError::usage(format!(
+        "the names of {product} columns cannot be confirmed before the start, so a mistyped one would be captured"
+    ))
+    .remedy(format!(
+        "leave out the whole table; or copy the names from {catalog} into the connector's setting \
+         {EXCLUDED_COLUMNS}, as OWNER.TABLE.COLUMN"
+    ))
+}
+
+/// Converts `--exclude-columns` to a list of regular expressions. `table_pattern` converts a table's
+/// name as `--tables` does.
+fn column_list(
+    columns: &[String],
+    table_pattern: impl Fn(&str) -> String,
+) -> Result<String, CommandError> {
+    let pattern = |text: &String| match split_column(text.trim()) {
+        (Some(""), _) | (_, "") => Err(CommandError::usage("--exclude-columns has an empty name")
+            .remedy("write --exclude-columns customers.email,password_hash")),
+        (table, column) => {
+            let table = table.map_or_else(|| ".*".to_owned(), &table_pattern);
+            Ok(format!(r"{table}\.{}", wildcard_pattern(column)))
+        }
+    };
+    Ok(columns.iter().map(pattern).collect::<Result<Vec<_>, _>>()?.join(","))
+}
+
+/// Splits `[TABLE.]COLUMN`. A column's name that contains a dot must be in quotes.
+fn split_column(text: &str) -> (Option<&str>, &str) {
+    let unquoted = |[open, close]: [char; 2]| match text.strip_suffix(close)?.rsplit_once(open)? {
+        ("", column) => Some((None, column)),
+        (table, column) => Some((Some(table.strip_suffix('.')?), column)),
+    };
+    let plain = || text.rsplit_once('.').map_or((None, text), |(table, name)| (Some(table), name));
+    [['"', '"'], ['`', '`'], ['[', ']']].into_iter().find_map(unquoted).unwrap_or_else(plain)
+}
+
+/// Converts the regular expressions of a connector's table include list back into the value of
+/// `--tables`.
+pub(crate) fn tables_of(list: &str) -> String {
+    let (mut letters, mut tables) = (list.chars().peekable(), String::new());
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => tables.extend(letters.next()),
+            '.' if letters.peek() == Some(&'*') => {}
+            _ => tables.push(letter),
+        }
+    }
+    tables
+}
+
+fn writes_trail(config: &Map<String, Value>) -> bool {
+    let is = |key: &str, value: &str| {
+        config.get(key).and_then(Value::as_str).map(|it| it.trim().eq_ignore_ascii_case(value))
+    };
+    is("topic.routing", "trail").unwrap_or(is("debezium.defaults", "true") != Some(true))
+}
+
+/// Returns a name that is valid for a connector, a topic and a stream.
+fn name_for(text: &str) -> String {
+    let prefix = if text.starts_with(|it: char| it.is_ascii_alphabetic()) { "" } else { "db_" };
+    let valid = |char: char| if char.is_ascii_alphanumeric() || char == '-' { char } else { '_' };
+    // Topics whose names begin with "highwater." are reserved for the server. A trail's name needs
+    // at least two characters.
+    let suffix = if text == "highwater" || prefix.len() + text.len() < 2 { "_db" } else { "" };
+    prefix.chars().chain(text.chars().map(valid)).chain(suffix.chars()).take(MAX_NAME).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::source::tests::plan;
+
+    #[test]
+    fn a_second_run_keeps_the_tables_and_the_password_of_the_first() {
+        let first = plan(&["postgres://u:p@h/2026 Shop", "--tables", "a,s.b"]).unwrap();
+        let stored = json!(first.config(None).unwrap());
+        assert_eq!(stored["table.include.list"], r"public\.a,s\.b");
+        assert_eq!(stored["slot.name"], "highwater_db_2026_shop");
+        let second = plan(&["postgres://u@h/2026 Shop"]).unwrap();
+        assert_eq!(json!(second.config(Some(&stored)).unwrap()), stored);
+    }
+
+    #[test]
+    fn the_schema_of_a_url_selects_the_tables_of_new_connectors_only() {
+        for (flags, new, old) in [
+            (&[][..], r"app\..*", Value::Null),
+            (&["--tables", "a"], r"app\.a", r"public\.a".into()),
+        ] {
+            let config = |url, stored| {
+                json!(plan(&[&[url], flags].concat()).unwrap().config(stored).unwrap())
+            };
+            let stored = config("postgres://u@h/shop", None);
+            assert_eq!(config("postgres://u@h/shop?schema=app", None)[TABLES], new);
+            let again = plan(&[&["postgres://u@h/shop?schema=app"], flags].concat()).unwrap();
+            assert_eq!(json!(again.config(Some(&stored)).unwrap())[TABLES], old);
+        }
+    }
+
+    #[test]
+    fn excluded_columns_name_their_tables_as_tables_does() {
+        for (url, columns, expected) in [
+            ("postgres://u@h/d", "t.a,s.t.b,c", r"public\.t\.a,s\.t\.b,.*\.c"),
+            ("postgres://u@h/d?schema=app", r#"t."a.b""#, r"app\.t\.a\.b"),
+            ("mysql://u@h/d", "t.`a b`,t.x*", r"d\.t\.a b,d\.t\.x.*"),
+            ("sqlserver://u@h/d", "t.[a]", r"dbo\.t\.a"),
+        ] {
+            let plan = plan(&[url, "--exclude-columns", columns]).unwrap();
+            assert_eq!(plan.config(None).unwrap()[EXCLUDED_COLUMNS], expected);
+        }
+        for flags in [&["t."][..], &[".a"], &["t.a", "--set", "column.exclude.list=x"]] {
+            assert!(plan(&[&["postgres://u@h/d", "--exclude-columns"], flags].concat()).is_err());
+        }
+    }
+
+    #[test]
+    fn columns_that_cannot_be_confirmed_are_rejected() {
+        let error = plan(&["oracle://u@h/d", "--exclude-columns", "t.a"]).err().unwrap();
+        assert!(error.what.contains("cannot be confirmed"), "{}", error.what);
+    }
+
+    #[test]
+    fn a_name_of_one_letter_is_lengthened() {
+        assert_eq!(plan(&["postgres://u@h/c"]).unwrap().name, "c_db");
+        assert!(plan(&["postgres://u@h/shop", "--name", "c"]).is_err());
+    }
+
+    #[test]
+    fn a_connector_of_another_database_is_left_alone() {
+        let stored = json!(plan(&["postgres://u@a/shop"]).unwrap().config(None).unwrap());
+        let tables = plan(&["postgres://u@b/shop", "--print", "--set", "topic.routing=table"]);
+        let tables = json!(tables.unwrap().config(None).unwrap());
+        for stored in [stored, tables, json!({ "connector.class": "file" })] {
+            let error = plan(&["postgres://u@b/shop"]).unwrap().config(Some(&stored)).unwrap_err();
+            assert_eq!(error.code, "CONNECTOR_EXISTS");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Plans for the built-in sources.
+
+use std::sync::Arc;
+
+use highwater_control::error::CommandError;
+use highwater_control::kind::Kinds;
+use highwater_control::server::configs::patched;
+
+use crate::source::plan::{Plan, SourceRequest};
+
+pub(crate) fn kinds() -> Kinds {
+    let driver = Arc::new(highwater_oracle_driver::Driver::default());
+    let mut kinds = Kinds::default();
+    kinds.add_source(Arc::new(highwater_postgres::PostgresConnector::new()));
+    kinds.add_source(Arc::new(highwater_mysql::MySqlConnector::default()));
+    kinds.add_source(Arc::new(highwater_sqlserver::SqlServerConnector::default()));
+    kinds.add_source(Arc::new(highwater_oracle::OracleConnector::new(driver)));
+    kinds
+}
+
+/// Plans the source for the arguments of `highwater capture`.
+pub(crate) fn plan(arguments: &[&str]) -> Result<Plan, CommandError> {
+    let list = |flag: &str| -> Vec<String> {
+        let pairs = arguments.windows(2).filter(|pair| pair[0] == flag);
+        pairs.flat_map(|pair| pair[1].split(',')).map(str::to_owned).collect()
+    };
+    let request = SourceRequest {
+        url: arguments[0].to_owned(),
+        tables: list("--tables"),
+        exclude_columns: list("--exclude-columns"),
+        name: list("--name").pop(),
+        settings: patched(&list("--set"), &[])?,
+        allows_table_topics: arguments.contains(&"--print"),
+    };
+    Plan::new(&request, &kinds(), &|_| None)
+}

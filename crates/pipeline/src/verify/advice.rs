@@ -1,0 +1,132 @@
+//! Chooses the advice for tables that differ. No I/O.
+
+use highwater_connector::qualified_name;
+use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::selection::selected;
+use highwater_control::text::shell_word;
+use highwater_verify::{DifferenceKind, Listed, TableReport};
+
+/// Advice on repairing tables that differ.
+pub(super) struct Advice {
+    pub(super) text: String,
+    /// Whether the text recommends a snapshot. The console then offers a button for it.
+    pub(super) has_snapshot: bool,
+}
+
+/// Returns advice for the user on repairing the tables that differ between source and target.
+/// Recommends a snapshot only for tables that a snapshot can repair.
+pub(super) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&TableReport]) -> Advice {
+    let captured = selected(&pipeline.source.config, tables).unwrap_or_else(|_| tables.to_vec());
+    let (mut sentences, mut repairable) = (Vec::new(), Vec::new());
+    for report in different {
+        let name = &report.source;
+        let is_captured =
+            captured.iter().any(|table| table.name == *name || table.ancestors.contains(name));
+        match obstacle(pipeline, report, is_captured) {
+            Some(sentence) => sentences.push(sentence),
+            None => repairable.push(shell_word(&qualified_name(&name.schema, &name.table))),
+        }
+    }
+    sentences.dedup();
+    if !repairable.is_empty() {
+        sentences.push(format!(
+            "check with highwater status that the pipeline runs without lag; to copy the rows \
+                 again, run highwater snapshot {} {}",
+            shell_word(&pipeline.source.name),
+            repairable.join(" ")
+        ));
+    }
+    Advice { text: sentences.join("; "), has_snapshot: !repairable.is_empty() }
+}
+
+/// Returns the reason why a new snapshot would not make a target table equal to its source
+/// table. Returns `None` if a snapshot would repair the table.
+fn obstacle(pipeline: &Pipeline, report: &TableReport, is_captured: bool) -> Option<String> {
+    let (source, sink, table) = (&pipeline.source, &pipeline.sink, &report.source);
+    let [missing, extra, different, _] = report.counts;
+    let lacks_schema = report.is_missing || !report.missing_columns.is_empty();
+    let keeps_rows = source.list("skipped.operations").any(|operation| operation == "d")
+        || ["delete.enabled", "snapshot.delete.enabled"]
+            .iter()
+            .any(|key| sink.setting(key) == "false");
+    let transforming = [source, sink].into_iter().find(|own| !own.setting("transforms").is_empty());
+    Some(if !is_captured {
+        format!(
+            "connector {} does not capture {table}, so leave it out with --tables, or add it to the pipeline",
+            source.name
+        )
+    } else if sink.setting("write.mode") == "history" {
+        format!("connector {} writes a history of changes, which cannot be verified", sink.name)
+    } else if let Some(Connector { name, .. }) = transforming {
+        format!(
+            "connector {name} has transforms, so pass the columns that they change to --ignore-columns"
+        )
+    } else if lacks_schema && sink.setting("schema.evolution") == "none" {
+        format!(
+            "connector {} has schema.evolution=none, so first create what {} lacks",
+            sink.name, report.target
+        )
+    } else if keeps_rows && !lacks_schema && extra > 0 && missing + different == 0 {
+        format!(
+            "the pipeline's settings keep the rows that were deleted from {table}; delete them in the target if you do not need them"
+        )
+    } else {
+        return None;
+    })
+}
+
+/// Returns general advice for the user on repairing the tables that differ. Used when the pipeline
+/// that replicates them is unknown.
+pub(super) fn general_advice(different: &[&TableReport]) -> String {
+    let has_column = |report: &&TableReport| {
+        !report.missing_columns.is_empty() || report.counts[DifferenceKind::Different as usize] > 0
+    };
+    let has_rows = |report: &&TableReport| report.is_missing || report.counts != [0; 4];
+    let sentences = [
+        different.iter().any(has_column).then_some(
+            "if the pipeline excludes, masks or converts columns, pass its server with --url, or add \
+             --ignore-columns or --sink-set",
+        ),
+        Some("check with highwater status that the pipeline runs without lag"),
+        different
+            .iter()
+            .any(has_rows)
+            .then_some("to repair other differences, run highwater snapshot CONNECTOR TABLE"),
+    ];
+    sentences.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_verify::TableName;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_is_offered_only_if_it_repairs_the_table() {
+        let name = TableName { schema: "s".to_owned(), table: "t".to_owned() };
+        let report = TableReport {
+            source: name.clone(),
+            target: name.clone(),
+            is_missing: true,
+            missing_columns: Vec::new(),
+            ignored_columns: Vec::new(),
+            rows: 0,
+            fetched: 0,
+            counts: [0; 4],
+            differences: Vec::new(),
+            is_abandoned: false,
+            error: None,
+        };
+        let tables = [Listed { name, is_partitioned: false, ancestors: Vec::new() }];
+        let connector = |config| highwater_control::connector::Connector::new("shop", config);
+        for (sink, expected) in [(json!({}), true), (json!({ "schema.evolution": "none" }), false)]
+        {
+            let pipeline = Pipeline::new(connector(json!({})), connector(sink));
+            let Advice { text, has_snapshot } = advice(&pipeline, &tables, &[&report]);
+            assert_eq!(has_snapshot, expected, "{text}");
+            assert_eq!(text.ends_with("highwater snapshot shop s.t"), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Compares a source's tables with their copies in any kind of target.
+//!
+//! `verdict` judges a comparison, `advice` says how to repair it, and `report` formats it. `stored`
+//! compares inside the server, with the logins of a pipeline's connectors.
+
+mod advice;
+pub(crate) mod report;
+mod stored;
+pub(crate) mod verdict;
+
+use std::time::Duration;
+
+use highwater_connector::UrlForm;
+use highwater_control::connector::{Connector, Pipeline, is_history};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{
+    Comparison, INCOMPLETE, Kinds, SourceTables, VerifyOptions, recheck_for,
+};
+use highwater_control::operator::Operator;
+use highwater_control::selection::{qualified, selected};
+use highwater_control::server::{Server, own_path};
+use highwater_control::text::{items, plain, safe};
+use highwater_verify::{CopyOptions, Database, Listed, Options};
+use http::Method;
+use serde_json::Value;
+
+use crate::membership::{between, writes_to};
+use crate::source::plan::table_lists;
+use crate::waiting::wait_for_pipeline;
+
+pub use stored::{SourceFeed, StoredPipeline};
+
+/// The result of `highwater verify`.
+pub struct Verification {
+    comparison: Comparison,
+    pipeline: Option<Pipeline>,
+    /// All tables of the source.
+    tables: Vec<Listed>,
+    recheck: Duration,
+}
+
+impl Verification {
+    /// Compares the databases at two URLs. `server` is called only if a server is needed or can
+    /// tell which differences are intended.
+    pub async fn run<S: Server>(
+        kinds: &Kinds,
+        operator: &dyn Operator,
+        server: impl Fn() -> Result<S, CommandError>,
+        [source_url, target_url]: [&str; 2],
+        mut options: VerifyOptions,
+    ) -> Result<Self, CommandError> {
+        let mut source = kinds.source_database(source_url, operator)?;
+        let target = kinds.target(target_url)?.target(target_url, operator)?;
+        let mut verifier = target.verifier(&source, &options)?;
+        if let Some(connector) = &options.connector {
+            wait_for_pipeline(&server()?, connector, |sink| writes_to(sink, connector, &*target))
+                .await?;
+        }
+        let Options { statement_timeout, recheck, .. } = options.copy.base;
+        let mut database = source.connect(operator, statement_timeout).await?;
+        let may_have_sink = verifier.connect(operator, statement_timeout).await?;
+        let all = database.tables().await?;
+        let named = source.tables(&options.tables);
+        let tables = named_tables(kinds.source(source_url)?, &database.name, &all, &named)?;
+        require_columns(&mut database, &options.copy.base.ignored_columns).await?;
+        let mut pipeline = None;
+        if may_have_sink
+            && let Ok(api) = server()
+            && let Ok(connectors) = api.send(Method::GET, "/connectors?expand=info", None).await
+        {
+            let mut candidates = between(&Connector::all(&connectors), &source, &*target);
+            candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
+            if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
+                verifier.configure(&found.sink, &mut options.copy);
+                match ignore_hidden_columns(&api, &found.source.name, &all, &mut options.copy).await
+                {
+                    Err(error) if options.connector.is_some() => return Err(error),
+                    ignored => pipeline = ignored.ok().map(|()| found),
+                }
+            }
+        }
+        let mut side = SourceTables::new(database, source.address(), &tables, options.copy);
+        side.is_whole = named.is_empty();
+        let sink = pipeline.as_ref().map(|pipeline| &pipeline.sink);
+        let comparison = verifier.compare(operator, side, sink).await?;
+        Ok(Self { comparison, pipeline, tables: all, recheck })
+    }
+
+    /// Returns the report for people.
+    pub fn text(&self) -> String {
+        report::text(&self.comparison, true)
+    }
+
+    /// Returns the report for scripts.
+    pub fn json(&self) -> Value {
+        report::json(&self.comparison)
+    }
+
+    /// Fails unless the rows are equal. If `is_strict` is true, also fails for a note.
+    pub fn outcome(&self, operator: &dyn Operator, is_strict: bool) -> Result<(), CommandError> {
+        if let Some(interval) = self.comparison.commit_interval
+            && self.recheck <= interval
+            && !self.comparison.is_equal()
+        {
+            operator.warn(&format!(
+                "--recheck is not longer than the sink's commit interval, so recent changes count as \
+                 differences. If the source is being written, add --recheck {}s",
+                recheck_for(interval).as_secs()
+            ));
+        }
+        verdict::outcome(&self.comparison, self.pipeline.as_ref(), &self.tables, is_strict)
+    }
+}
+
+/// Returns the pipeline whose settings apply, unless several remain possible.
+fn only_pipeline(mut candidates: Vec<Pipeline>, source: Option<&str>) -> Option<Pipeline> {
+    candidates.retain(|pipeline| source.is_none_or(|name| name == pipeline.source.name));
+    if candidates.len() > 1 {
+        candidates.retain(|pipeline| pipeline.has_same_hosts && !is_history(&pipeline.sink.config));
+    }
+    let [pipeline] = candidates.try_into().ok()?;
+    Some(pipeline)
+}
+
+/// Selects the `named` ones of `all` tables, or all if none is named. Fails for an unknown name.
+fn named_tables(
+    form: &dyn UrlForm,
+    database: &str,
+    all: &[Listed],
+    named: &[String],
+) -> Result<Vec<Listed>, CommandError> {
+    let select = |names: &[String]| {
+        selected(&table_lists(form, database, names)?.into_iter().collect(), all)
+    };
+    for name in named {
+        if select(std::slice::from_ref(name))?.is_empty() {
+            return Err(unknown("table", name).remedy("correct --tables"));
+        }
+    }
+    select(named)
+}
+
+async fn require_columns(source: &mut Database, columns: &[String]) -> Result<(), CommandError> {
+    for column in columns.iter().filter(|column| !column.is_empty()) {
+        if !source.has_column(column).await? {
+            return Err(unknown("column", column).remedy("correct --ignore-columns"));
+        }
+    }
+    Ok(())
+}
+
+fn unknown(kind: &str, name: &str) -> CommandError {
+    let what = format!("the source has no {kind} {}, or the user cannot see it", safe(name));
+    CommandError::unchanged(Exit::NotFound, INCOMPLETE, what)
+}
+
+/// Makes a comparison ignore the columns that the source connector excludes or masks.
+pub(crate) async fn ignore_hidden_columns(
+    api: &dyn Server,
+    source: &str,
+    tables: &[Listed],
+    options: &mut CopyOptions,
+) -> Result<(), CommandError> {
+    let described = api.get(&own_path(source, "/tables")).await?;
+    for entry in items(&described["tables"]) {
+        let hidden = items(&entry["hidden_columns"]);
+        let is_entry = |table: &&Listed| entry["table"] == qualified(&table.name);
+        let table = tables.iter().take_while(|_| !hidden.is_empty()).find(is_entry);
+        // A partition may be compared as a part of its partitioned table.
+        for name in table.iter().flat_map(|table| table.ancestors.iter().chain([&table.name])) {
+            let columns = hidden.iter().map(|column| format!("{name}.{}", plain(column)));
+            options.base.ignored_columns.extend(columns);
+        }
+    }
+    Ok(())
+}

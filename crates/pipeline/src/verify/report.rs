@@ -1,0 +1,114 @@
+//! Formats a comparison as text and as JSON. No I/O.
+
+use highwater_control::kind::Comparison;
+use highwater_control::text::{columns, cut, facts, safe};
+use highwater_control::units::grouped;
+use highwater_verify::{Difference, DifferenceKind, Note, TableReport};
+use serde_json::{Map, Value, json};
+
+/// Maximum width of a key column's value in text output. Longer values are truncated.
+const MAX_VALUE_WIDTH: usize = 100;
+
+/// Formats the comparison result as text. If `has_notes` is true, includes the notes about
+/// other differences, such as missing indexes.
+pub(crate) fn text(comparison: &Comparison, has_notes: bool) -> String {
+    let rows: Vec<_> = comparison.reports.iter().map(table_row).collect();
+    let mut sections = vec![columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)];
+    sections.extend(comparison.reports.iter().filter_map(details));
+    if has_notes && !comparison.notes.is_empty() {
+        let notes: Vec<_> =
+            comparison.notes.iter().map(|note| (note.kind.name(), safe(&note.what))).collect();
+        let lines = facts(&notes).replace('\n', "\n  ");
+        sections.push(format!("Notes on what the rows do not show\n  {lines}"));
+    }
+    sections.extend(comparison.is_equal().then(|| "All tables are equal.".to_owned()));
+    sections.join("\n\n")
+}
+
+fn table_row(report: &TableReport) -> Vec<String> {
+    let counts = DifferenceKind::ALL.into_iter().zip(report.counts).filter(|(_, count)| *count > 0);
+    let counts: Vec<_> = counts
+        .map(|(kind, count)| format!("{} {}", grouped(&count.to_string()), kind.name()))
+        .collect();
+    let rows = if report.is_missing { "-".to_owned() } else { grouped(&report.rows.to_string()) };
+    vec![safe(&report.source), rows, result(report).to_owned(), counts.join(", ")]
+}
+
+/// Formats the details of one table's comparison, such as missing columns and differing keys.
+/// Returns `None` if there are none.
+fn details(report: &TableReport) -> Option<String> {
+    let mut lines = Vec::new();
+    lines.extend(report.is_missing.then(|| ("missing", format!("table {}", safe(&report.target)))));
+    lines.extend(
+        report.missing_columns.iter().map(|it| ("missing", format!("column {}", safe(it)))),
+    );
+    lines.extend(
+        report.ignored_columns.iter().map(|it| ("ignored", format!("column {}", safe(it)))),
+    );
+    for Difference { verdict, key, columns } in &report.differences {
+        let part = |(name, value): &(String, Option<String>)| {
+            let value = match value.as_deref() {
+                None => "NULL".to_owned(),
+                Some(text) if text.is_empty() || text == "NULL" || text.contains(' ') => {
+                    format!("'{text}'")
+                }
+                Some(text) => text.to_owned(),
+            };
+            format!("{}={}", safe(name), cut(safe(value), MAX_VALUE_WIDTH))
+        };
+        let mut parts: Vec<_> = key.iter().map(part).collect();
+        parts.extend((!columns.is_empty()).then(|| format!("in {}", safe(columns.join(", ")))));
+        lines.push((verdict.name(), parts.join("  ")));
+    }
+    if report.counts.iter().sum::<u64>() > report.differences.len() as u64 {
+        lines.push(("…", "more rows differ; --max-keys limits the list".to_owned()));
+    }
+    let abandoned = "too many rows differ, so the rest of the table was not compared";
+    lines.extend(report.is_abandoned.then(|| ("stopped", abandoned.to_owned())));
+    lines.extend(
+        report.error.iter().map(|it| ("error", format!("{}: {}", it.code, safe(&it.what)))),
+    );
+    let lines = (!lines.is_empty()).then(|| facts(&lines).replace('\n', "\n  "));
+    lines.map(|lines| format!("{}\n  {lines}", safe(&report.source)))
+}
+
+pub(super) fn json(comparison: &Comparison) -> Value {
+    let note = |note: &Note| json!({ "kind": note.kind.name(), "what": note.what });
+    json!({
+        "equal": comparison.is_equal(),
+        "tables": comparison.reports.iter().map(table_json).collect::<Value>(),
+        "notes": comparison.notes.iter().map(note).collect::<Value>(),
+    })
+}
+
+fn result(report: &TableReport) -> &'static str {
+    match (report.is_equal(), report.is_different()) {
+        (true, _) => "equal",
+        (_, true) => "different",
+        _ => "incomplete",
+    }
+}
+
+fn table_json(report: &TableReport) -> Value {
+    let key = |Difference { verdict, key, columns }: &Difference| {
+        let key: Map<_, _> = key.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        json!({ "kind": verdict.name(), "key": key, "columns": columns })
+    };
+    let mut table = json!({
+        "source": report.source.to_string(),
+        "target": report.target.to_string(),
+        "result": result(report),
+        "rows": report.rows.to_string(),
+        "fetched": report.fetched.to_string(),
+        "missing_table": report.is_missing,
+        "missing_columns": report.missing_columns,
+        "ignored_columns": report.ignored_columns,
+        "abandoned": report.is_abandoned,
+        "error": report.error.as_ref().map(|it| json!({ "code": it.code, "what": it.what })),
+    });
+    for (verdict, count) in DifferenceKind::ALL.into_iter().zip(report.counts) {
+        table[verdict.name()] = count.to_string().into();
+    }
+    table["keys"] = report.differences.iter().map(key).collect();
+    table
+}

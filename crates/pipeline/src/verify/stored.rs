@@ -1,0 +1,208 @@
+//! Verifies a replication inside the server, with the settings and logins of its connectors. A
+//! request names only the sink, so it cannot choose what is contacted.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_connector::{TableDescription, name_parts};
+use highwater_control::connector::{Connector, Connectors, Pipeline, is_history};
+use highwater_control::endpoint::source_address;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::host::Host;
+use highwater_control::kind::{Comparison, INCOMPLETE, Kinds, Settings, SourceTables, TargetKind};
+use highwater_control::selection::{qualified, selected};
+use highwater_control::server::Server;
+use highwater_verify::{CopyOptions, Database, Engine, Listed, TableReport};
+use serde_json::{Value, json};
+
+use super::advice::{Advice, advice};
+use super::verdict::{self, CUT_OVER, DIFFERENT};
+use super::{ignore_hidden_columns, report};
+use crate::waiting::wait_for_pipeline;
+
+/// Maximum time for which a comparison waits until the pipeline has caught up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The source whose trail a sink reads.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct SourceFeed<'a> {
+    /// The source connector's name.
+    pub name: &'a str,
+    /// The canonical name of its class.
+    pub class: &'a str,
+    /// Its trail.
+    pub trail: &'a str,
+    /// Every version of its tables.
+    pub descriptions: &'a [TableDescription],
+}
+
+/// A stored pipeline that can be verified.
+pub struct StoredPipeline {
+    source: String,
+    sink: String,
+    kind: Arc<dyn TargetKind>,
+    engine: Engine,
+    /// The first parts of the captured tables' names.
+    namespaces: BTreeSet<String>,
+}
+
+impl StoredPipeline {
+    /// Returns the pipeline that ends in a sink of this canonical `class`, or the reason why it
+    /// cannot be verified. `feed` is `None` unless the sink reads exactly one source's trail.
+    pub fn of(
+        kinds: &Kinds,
+        sink: &Connector,
+        class: &str,
+        feed: Option<SourceFeed<'_>>,
+    ) -> Result<Self, CommandError> {
+        let kind = kinds
+            .target_of_class(class)
+            .ok_or_else(|| refused("this kind of sink has no tables to compare"))?;
+        let feed =
+            feed.ok_or_else(|| refused("the sink does not read the trail of exactly one source"))?;
+        if sink.config["topics"] != feed.trail {
+            return Err(refused("the sink's setting topics is not just the name of the trail"));
+        }
+        if is_history(&sink.config) {
+            return Err(refused("the sink writes a history of changes, which cannot be verified"));
+        }
+        let engine = kinds.engine_of_class(feed.class);
+        let engine = engine
+            .ok_or_else(|| refused("only a PostgreSQL, MySQL or MariaDB source can be compared"))?;
+        let current = feed.descriptions.iter().filter(|table| !table.identity.is_dropped);
+        let namespaces = current.filter_map(|table| name_parts(&table.table).into_iter().next());
+        Ok(Self {
+            source: feed.name.to_owned(),
+            sink: sink.name.clone(),
+            kind,
+            engine,
+            namespaces: namespaces.collect(),
+        })
+    }
+
+    /// Returns the names of the connectors.
+    pub fn names(&self) -> Connectors<'_> {
+        Connectors::new(&self.source, &self.sink)
+    }
+
+    /// Lets the pipeline catch up, compares the captured tables, and returns the result as JSON.
+    /// Without `recheck`, a difference must last as long as suits the target.
+    ///
+    /// The settings have their secrets resolved, and `redact` removes those from a message.
+    pub async fn verify(
+        &self,
+        api: &dyn Server,
+        host: &Host,
+        settings: [&Settings; 2],
+        recheck: Option<Duration>,
+        redact: &dyn Fn(&str) -> String,
+    ) -> Result<Value, CommandError> {
+        let pipeline = Pipeline::new(
+            Connector::new(&self.source, json!(settings[0])),
+            Connector::new(&self.sink, json!(settings[1])),
+        );
+        let compared = Box::pin(self.compare(api, host, &pipeline, settings, recheck)).await;
+        let (mut comparison, all) = compared.map_err(|mut error| {
+            error.what = redact(&error.what);
+            let remedy = redact(&error.details.remedy.form);
+            error.remedy(remedy)
+        })?;
+        for error in comparison.reports.iter_mut().filter_map(|report| report.error.as_mut()) {
+            error.what = redact(&error.what);
+        }
+        Ok(result(&comparison, &pipeline, &all))
+    }
+
+    async fn catch_up(&self, api: &dyn Server) -> Result<(), CommandError> {
+        let waiting = wait_for_pipeline(api, &self.source, |sink| sink.name == self.sink);
+        tokio::time::timeout(CATCH_UP_TIMEOUT, waiting).await.map_err(|_| {
+            let minutes = CATCH_UP_TIMEOUT.as_secs() / 60;
+            let what = format!("the target did not catch up within {minutes} minutes");
+            CommandError::unchanged(Exit::Failed, INCOMPLETE, what)
+                .remedy("verify again when both connectors run without lag")
+        })?
+    }
+
+    /// Compares the captured databases one after another. Also returns all their tables.
+    async fn compare(
+        &self,
+        api: &dyn Server,
+        host: &Host,
+        pipeline: &Pipeline,
+        [source, sink]: [&Settings; 2],
+        recheck: Option<Duration>,
+    ) -> Result<(Comparison, Vec<Listed>), CommandError> {
+        self.catch_up(api).await?;
+        let mut verifier = self.kind.stored_verifier(&self.sink, sink, host)?;
+        let databases: Vec<_> = match self.engine {
+            Engine::Postgres => source.get("database.dbname").into_iter().collect(),
+            Engine::MySql => self.namespaces.iter().collect(),
+        };
+        let mut whole = Comparison::default();
+        let mut listed = Vec::new();
+        let mut progress = api.operator().progress();
+        for name in databases {
+            progress.say("connecting to the source and the target");
+            let mut options = CopyOptions::default();
+            options.base.recheck = recheck.unwrap_or(options.base.recheck);
+            let address = source_address(self.engine, source, name)?;
+            let mut database =
+                Database::connect(&address, "source", options.base.statement_timeout).await?;
+            verifier.connect(api.operator(), options.base.statement_timeout).await?;
+            let all = database.tables().await?;
+            let tables = selected(&pipeline.source.config, &all)?;
+            verifier.configure(&pipeline.sink, &mut options);
+            ignore_hidden_columns(api, &self.source, &all, &mut options).await?;
+            let mut side = SourceTables::new(database, &address, &tables, options);
+            side.is_whole = tables.len() == all.len();
+            side.has_default_recheck = recheck.is_none();
+            let part = verifier.compare(api.operator(), side, Some(&pipeline.sink)).await?;
+            whole.reports.extend(part.reports);
+            whole.notes.extend(part.notes);
+            whole.is_cut_over |= part.is_cut_over;
+            listed.extend(all);
+        }
+        Ok((whole, listed))
+    }
+}
+
+fn refused(what: impl Into<String>) -> CommandError {
+    CommandError::unchanged(Exit::Refused, "REQUEST_INVALID", what)
+        .remedy("verify a sink that mirrors the trail of a PostgreSQL, MySQL or MariaDB source")
+}
+
+/// Returns the JSON of `highwater verify`, with the verdict and each table's remedy.
+fn result(comparison: &Comparison, pipeline: &Pipeline, all: &[Listed]) -> Value {
+    let mut result = report::json(comparison);
+    let tables = result.get_mut("tables").and_then(Value::as_array_mut).into_iter().flatten();
+    for (entry, report) in tables.zip(&comparison.reports) {
+        entry["table"] = qualified(&report.source).into();
+        if report.is_different() {
+            entry["remedy"] = remedy(comparison, pipeline, all, report);
+        }
+    }
+    let error = verdict::outcome(comparison, Some(pipeline), all, false).err();
+    result["state"] = match &error {
+        None => "equal",
+        Some(error) if error.code == DIFFERENT => "different",
+        Some(_) => "incomplete",
+    }
+    .into();
+    result["error"] = json!(error);
+    result
+}
+
+fn remedy(
+    comparison: &Comparison,
+    pipeline: &Pipeline,
+    all: &[Listed],
+    report: &TableReport,
+) -> Value {
+    let advice = match comparison.is_cut_over {
+        true => Advice { text: CUT_OVER.to_owned(), has_snapshot: false },
+        false => advice(pipeline, all, &[report]),
+    };
+    json!({ "snapshot": advice.has_snapshot, "do": advice.text })
+}

@@ -1,0 +1,156 @@
+//! Waits for a pipeline to catch up. The source connector must first write all changes committed so
+//! far, and the sink must then apply them. Also used by `highwater verify`.
+
+use std::time::{Duration, Instant};
+
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{Server, own_path, path};
+use highwater_control::text::{items, plain};
+use http::Method;
+use serde_json::{Value, json};
+
+/// The time between two requests for a status.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The interval for a wait that is about to end.
+pub(crate) const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(75);
+/// The lag, in records, that a sink can apply between two polls.
+const SHORT_LAG: u64 = 100_000;
+
+/// Maximum time for which the server may be unreachable, such as during a restart.
+const OUTAGE_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Error codes that are retried, because the server is starting or its worker group is rebalancing.
+const TRANSIENT: [&str; 3] = ["SERVER_STARTING", "WORKERS_REBALANCING", "REQUEST_NOT_DONE"];
+
+pub(crate) const UNSUPPORTED: &str = "BARRIER_UNSUPPORTED";
+
+/// Retries an idempotent operation while the server is unavailable, for at most [`OUTAGE_TIMEOUT`].
+pub(crate) async fn through_outage<T>(
+    mut request: impl AsyncFnMut() -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    let mut since = None;
+    loop {
+        match request().await {
+            Err(error)
+                if (error.exit == Exit::Unreachable || TRANSIENT.contains(&&*error.code))
+                    && since.get_or_insert_with(Instant::now).elapsed() < OUTAGE_TIMEOUT =>
+            {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// The response to a barrier request. A source connector answers that request once it has written
+/// all changes that were committed before the request.
+pub(crate) struct Reached {
+    /// The name of the source connector's trail topic, or `None` if the connector writes one topic
+    /// per table.
+    pub(crate) trail: Option<String>,
+    /// The trail's end offset.
+    pub(crate) offset: u64,
+    /// The tables that the source connector reports as stale, as JSON objects with the fields
+    /// `table` and `reason`.
+    pub(crate) stale_tables: Vec<Value>,
+}
+
+/// Waits until a source connector has written all changes that were committed before this call.
+///
+/// # Errors
+/// Fails with [`UNSUPPORTED`] if the server or the connector does not support barrier requests.
+pub(crate) async fn barrier(api: &dyn Server, source: &str) -> Result<Reached, CommandError> {
+    let (path, mut body) = (own_path(source, "/barrier"), json!({}));
+    loop {
+        let answer =
+            match through_outage(async || api.call(Method::POST, &path, Some(&body)).await).await {
+                Ok(answer) => answer,
+                // Release 0.2.0 denies most users a POST to an unknown path, but not a GET.
+                Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
+                    let is_unknown =
+                        api.get(&path).await.is_err_and(|probe| probe.exit == Exit::NotFound);
+                    return Err(if is_unknown { outdated_server() } else { error });
+                }
+                Err(error) => return Err(error),
+            };
+        if answer["state"] == "reached" {
+            return Ok(Reached {
+                trail: answer["trail"].as_str().map(str::to_owned),
+                offset: number(&answer["offset"]).unwrap_or(0),
+                stale_tables: items(&answer["stale_tables"]).to_vec(),
+            });
+        }
+        body["barrier"] = answer["barrier"].clone();
+    }
+}
+
+fn outdated_server() -> CommandError {
+    CommandError::unchanged(
+        Exit::Refused,
+        UNSUPPORTED,
+        "the server is older than 0.3.0, and has no barriers",
+    )
+    .remedy("upgrade the server, or omit --connector")
+}
+
+/// Waits until the sink's target database has confirmed all records before offset `end` of the
+/// trail topic.
+pub(crate) async fn confirmed(api: &dyn Server, sink: &str, end: u64) -> Result<(), CommandError> {
+    while let Some(pause) = through_outage(async || next_poll(api, sink, end).await).await? {
+        tokio::time::sleep(pause).await;
+    }
+    Ok(())
+}
+
+/// Returns the time after which to ask again, or `None` if the target has confirmed the records.
+async fn next_poll(
+    api: &dyn Server,
+    sink: &str,
+    end: u64,
+) -> Result<Option<Duration>, CommandError> {
+    if sink_offset(api, sink).await?.unwrap_or(0) >= end {
+        return Ok(None);
+    }
+    let lag = number(&api.get(&own_path(sink, "/overview")).await?["lag_records"]);
+    // The trail may end with a transaction marker, which the sink's offset does not pass. Counting
+    // the remaining records is slow, so it is not done during a known backlog.
+    match lag {
+        Some(1..SHORT_LAG) => return Ok(Some(SHORT_POLL_INTERVAL)),
+        Some(SHORT_LAG..) => return Ok(Some(POLL_INTERVAL)),
+        Some(0) | None => {}
+    }
+    let trail = trail_end(api, sink).await?;
+    Ok((!trail.is_drained || trail.offset < end).then_some(POLL_INTERVAL))
+}
+
+/// The end offset of the trail topic that a sink reads, and whether the sink has reached it.
+pub(crate) struct TrailEnd {
+    pub(crate) offset: u64,
+    /// Whether the sink has committed all records up to the end of the trail topic.
+    is_drained: bool,
+}
+
+pub(crate) async fn trail_end(api: &dyn Server, sink: &str) -> Result<TrailEnd, CommandError> {
+    // Planning a move changes nothing, and no record is later than this time.
+    let (path, target) = (own_path(sink, "/offsets/plan"), json!({ "to": "9000-01-01T00:00:00Z" }));
+    let plan = api.call(Method::POST, &path, Some(&target)).await?;
+    Ok(TrailEnd {
+        offset: number(&plan["to"]["offset"]["kafka_offset"]).unwrap_or(0),
+        is_drained: plan["skipped"]["records"] == "0" && plan["skipped"]["certainty"] == "exact",
+    })
+}
+
+pub(crate) async fn stored_offset(
+    api: &dyn Server,
+    connector: &str,
+) -> Result<Value, CommandError> {
+    Ok(api.get(&path(connector, "/offsets")).await?["offsets"][0]["offset"].clone())
+}
+
+pub(crate) async fn sink_offset(api: &dyn Server, sink: &str) -> Result<Option<u64>, CommandError> {
+    Ok(number(&stored_offset(api, sink).await?["kafka_offset"]))
+}
+
+pub(crate) fn number(value: &Value) -> Option<u64> {
+    plain(value).parse().ok()
+}

@@ -1,0 +1,131 @@
+//! Decides when the target database has caught up, for `highwater replicate --until-caught-up`
+//! (rule U7).
+
+use highwater_control::connector::Connectors;
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{TargetCheck, TargetState};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::status::failure;
+use highwater_control::server::{Server, own_path, path};
+use highwater_control::text::{items, plain, printable, shell_word};
+use serde_json::Value;
+
+use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, through_outage};
+use super::log_position;
+
+/// Waits for the target database to catch up, for `--until-caught-up`. The wait is for fixed log
+/// positions, so it ends even if the source database keeps changing.
+pub(crate) struct Goal<'a> {
+    /// The source database, if it can be queried.
+    source: Option<Endpoint>,
+    copies: Box<dyn TargetCheck + 'a>,
+    has_barriers: bool,
+}
+
+impl<'a> Goal<'a> {
+    pub(crate) const fn new(source: Option<Endpoint>, copies: Box<dyn TargetCheck + 'a>) -> Self {
+        Self { source, copies, has_barriers: true }
+    }
+
+    /// Waits until the target database has all changes that were committed in the source before
+    /// this call. Returns the trail topic offset that the target has reached.
+    pub(crate) async fn reach(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+    ) -> Result<u64, CommandError> {
+        loop {
+            let end = self.trail_end(api, names).await?;
+            catch_up::confirmed(api, names.sink, end).await?;
+            let state = loop {
+                match through_outage(async || self.target_state(api, names).await).await? {
+                    TargetState::Behind => tokio::time::sleep(POLL_INTERVAL).await,
+                    state => break state,
+                }
+            };
+            if state == TargetState::Complete {
+                through_outage(async || no_stale_table(api, names.source).await).await?;
+                return Ok(end);
+            }
+        }
+    }
+
+    /// Waits until the source connector has written all changes committed so far. Returns the trail
+    /// topic's end offset, which the sink must then reach.
+    async fn trail_end(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+    ) -> Result<u64, CommandError> {
+        while self.has_barriers {
+            match catch_up::barrier(api, names.source).await {
+                Ok(reached) => {
+                    return match reached.stale_tables.first() {
+                        Some(table) => Err(incomplete(names.source, table, "stale")),
+                        None => Ok(reached.offset),
+                    };
+                }
+                // The supervision of the connector prints a warning meanwhile.
+                Err(error) if error.code == "CONNECTOR_NOT_RUNNING" => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                Err(error) if error.code == UNSUPPORTED && self.source.is_some() => {
+                    api.operator().warn(&format!(
+                        "{}; a table or migration that the connector has not noticed yet is not waited for",
+                        error.what
+                    ));
+                    self.has_barriers = false;
+                }
+                Err(error) => {
+                    let status = api.get(&path(names.source, "/status")).await.unwrap_or_default();
+                    return Err(failure(names.source, &status, RETRY).unwrap_or(error));
+                }
+            }
+        }
+        if let Some(source) = &mut self.source {
+            log_position::wait(api, names.source, source).await?;
+        }
+        Ok(through_outage(async || catch_up::trail_end(api, names.sink).await).await?.offset)
+    }
+
+    async fn target_state(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+    ) -> Result<TargetState, CommandError> {
+        // A session from before a long snapshot may have been closed as idle.
+        let mut source = match &mut self.source {
+            Some(source) => Some(source.connect(api.operator(), STATEMENT_TIMEOUT).await?),
+            None => None,
+        };
+        let offset = catch_up::sink_offset(api, names.sink).await?;
+        self.copies.check(api, names, source.as_mut(), offset).await
+    }
+}
+
+/// Fails if the source connector reports a table as stale, or reports that a table's last snapshot
+/// failed.
+async fn no_stale_table(api: &dyn Server, source: &str) -> Result<(), CommandError> {
+    let status = api.get(&path(source, "/status")).await?;
+    if let Some(table) = items(&status["tasks"][0]["highwater"]["stale_tables"]).first() {
+        return Err(incomplete(source, table, "stale"));
+    }
+    let report = api.get(&own_path(source, "/snapshots")).await?;
+    let is_bad = |entry: &&Value| entry["state"] == "failed" || entry["state"] == "stale";
+    match items(&report["tables"]).iter().find(is_bad) {
+        Some(entry) => Err(incomplete(source, entry, &plain(&entry["state"]))),
+        None => Ok(()),
+    }
+}
+
+fn incomplete(source: &str, entry: &Value, state: &str) -> CommandError {
+    let (table, reason) = (plain(&entry["table"]), plain(&entry["reason"]));
+    let what = format!("the snapshot of {table} is {state}: {reason}");
+    CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
+        .kept("both connectors, which continue to run")
+        .remedy(format!(
+            "fix the cause, then run highwater snapshot {source} {}",
+            shell_word(&table)
+        ))
+}

@@ -1,0 +1,92 @@
+//! Waits for a source connector to catch up, by comparing its stored offset with the end of the
+//! database's log. Used if the server does not support barrier requests.
+
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{Server, own_path};
+use highwater_control::text::items;
+use highwater_verify::{Database, Engine};
+use serde_json::{Value, json};
+
+use super::catch_up::{POLL_INTERVAL, number, stored_offset, through_outage};
+
+/// Waits until the connector has finished its snapshots, and then until its stored position reaches
+/// the end of the source database's log.
+pub(super) async fn wait(
+    api: &dyn Server,
+    name: &str,
+    source: &mut Endpoint,
+) -> Result<(), CommandError> {
+    let stored = async || Ok(stored_position(&stored_offset(api, name).await?));
+    while through_outage(stored).await?.is_none()
+        || through_outage(async || has_snapshot(api, name).await).await?
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let end = log_end(&mut source.connect(api.operator(), STATEMENT_TIMEOUT).await?).await?;
+    while through_outage(stored).await? < Some(end) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Returns true if a snapshot is running or waiting.
+async fn has_snapshot(api: &dyn Server, name: &str) -> Result<bool, CommandError> {
+    let report = api.get(&own_path(name, "/snapshots")).await?;
+    let is_open = |entry: &Value| entry["state"] == "waiting" || entry["state"] == "reading";
+    Ok(!items(&report["pending_requests"]).is_empty()
+        || items(&report["tables"]).iter().any(is_open))
+}
+
+/// Returns the end of the source database's log. For PostgreSQL, this is the high and low half of
+/// the LSN. For MySQL, it is the binlog file number and position.
+async fn log_end(source: &mut Database) -> Result<(u64, u64), CommandError> {
+    let end = match source.engine {
+        Engine::Postgres => {
+            let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
+            json!({ "lsn": source.value(sql).await?, "state": "streaming" })
+        }
+        Engine::MySql => {
+            let file = source.rows("SHOW BINARY LOGS").await?.pop().unwrap_or_default();
+            json!({ "file": file.first(), "pos": file.get(1) })
+        }
+    };
+    stored_position(&end).ok_or_else(|| {
+        CommandError::new(
+            Exit::Failed,
+            "SNAPSHOT_INCOMPLETE",
+            "the source did not report the end of its log",
+        )
+    })
+}
+
+/// Returns the position in a source's offset, or `None` before its first snapshot has been stored.
+fn stored_position(offset: &Value) -> Option<(u64, u64)> {
+    match offset["state"].as_str() {
+        // With snapshot.mode=initial_only, no change is ever read.
+        Some("complete") => Some((u64::MAX, 0)),
+        Some("streaming") => {
+            let (high, low) = offset["lsn"].as_str()?.split_once('/')?;
+            u64::from_str_radix(high, 16).ok().zip(u64::from_str_radix(low, 16).ok())
+        }
+        _ if offset["first_start"] == true => None,
+        _ => offset["file"].as_str()?.rsplit('.').next()?.parse().ok().zip(number(&offset["pos"])),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn positions_are_compared_as_numbers() {
+        let lsn = |state, lsn| stored_position(&json!({ "state": state, "lsn": lsn }));
+        assert!(lsn("streaming", "0/FF") < lsn("streaming", "0/100"));
+        assert!(lsn("streaming", "0/FFFF") < lsn("streaming", "1/0"));
+        assert_eq!(lsn("snapshot", "9/0"), None);
+        let file =
+            |file, pos| stored_position(&json!({ "file": file, "pos": pos, "state": "1:2" }));
+        assert!(file("a.b.999999", 900) < file("a.b.1000000", 4));
+        assert_eq!(stored_position(&json!({ "file": "b.1", "pos": 4, "first_start": true })), None);
+    }
+}

@@ -1,0 +1,81 @@
+//! Waits until a pipeline has delivered the changes that its source has committed.
+//!
+//! `catch_up` waits for the connectors, and `log_position` does so on a server without barriers.
+//! `goal` also checks the target.
+
+pub(crate) mod catch_up;
+pub(crate) mod goal;
+mod log_position;
+
+pub use catch_up::POLL_INTERVAL;
+
+use highwater_control::connector::Connector;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::remedy::RETRY;
+use highwater_control::server::status::{RESTARTING, failure, telling};
+use highwater_control::server::{Server, path};
+use highwater_control::text::{plain, safe, shell_word};
+
+use self::catch_up::through_outage;
+
+/// Waits until a source connector and its sinks have delivered all changes committed so far to the
+/// target. `is_target` selects those sinks.
+pub(crate) async fn wait_for_pipeline(
+    api: &dyn Server,
+    connector: &str,
+    is_target: impl Fn(&Connector) -> bool,
+) -> Result<(), CommandError> {
+    let mut progress = api.operator().progress();
+    progress.say(&format!("waiting for connector {}", safe(connector)));
+    // Unlike the wait, this request fails at once if there is no server.
+    let connectors = api.get("/connectors?expand=info").await?;
+    let reached = catch_up::barrier(api, connector).await?;
+    drop(progress);
+    for stale in &reached.stale_tables {
+        let [table, reason] = ["table", "reason"].map(|key| safe(plain(&stale[key])));
+        api.operator().warn(&format!("{table} is stale: {reason}"));
+    }
+    let mut sinks = Connector::all(&connectors);
+    sinks.retain(|sink| {
+        reached.trail.as_deref().is_some_and(|trail| sink.config["topics"] == trail)
+            && is_target(sink)
+    });
+    if sinks.is_empty() {
+        api.operator().warn(&format!(
+            "no sink reads the trail of connector {} into this target, so only --recheck allows for lag",
+            safe(connector)
+        ));
+    }
+    let mut progress = api.operator().progress();
+    for Connector { name: sink, .. } in &sinks {
+        progress.say(&format!("waiting for connector {}", safe(sink)));
+        tokio::select! {
+            confirmed = catch_up::confirmed(api, sink, reached.offset) => confirmed?,
+            error = halted(api, sink) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Polls a connector's status until the connector fails, is paused or is stopped. Then returns an
+/// error that describes that state.
+pub(crate) async fn halted(api: &dyn Server, sink: &str) -> CommandError {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let status = match through_outage(async || api.get(&path(sink, "/status")).await).await {
+            Ok(status) => status,
+            Err(error) => return error,
+        };
+        if let Some(error) =
+            failure(sink, &status, RETRY).filter(|_| telling(&status)["state"] != RESTARTING)
+        {
+            return error;
+        }
+        if let Some(state @ ("PAUSED" | "STOPPED")) = status["connector"]["state"].as_str() {
+            let what =
+                format!("connector {} is {state}, so the target cannot catch up", safe(sink));
+            return CommandError::unchanged(Exit::Refused, "CONNECTOR_NOT_RUNNING", what)
+                .remedy(format!("highwater connector resume {}", shell_word(sink)));
+        }
+    }
+}

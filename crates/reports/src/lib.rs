@@ -1,0 +1,50 @@
+//! The REST routes that report on a running server. They read the log and the connectors' statuses,
+//! never a database, and they change nothing.
+//!
+//! - `overview`: the state of each connector, stream and pipeline.
+//! - `sink_target`: a sink's target, and the progress of its tables.
+//! - `topics`, `row_history`: a topic's records, and the changes of one row.
+//! - [`full_log`], [`record_text`], [`response`]: parts that the server and the commands also use.
+
+pub mod full_log;
+mod overview;
+pub mod record_text;
+pub mod response;
+mod row_history;
+mod sink_target;
+mod topics;
+
+use axum::Router;
+use highwater_broker::Coordinator;
+use highwater_control::kind::Kinds;
+use highwater_kafka::Bootstrap;
+use highwater_log::Log;
+use highwater_streams::Streams;
+use highwater_worker::Worker;
+
+/// The parts of the embedded log that the overview samples.
+pub struct EmbeddedLog {
+    log: Log,
+    coordinator: Coordinator,
+}
+
+impl EmbeddedLog {
+    /// Pairs a log with the coordinator of its consumer groups.
+    pub const fn new(log: Log, coordinator: Coordinator) -> Self {
+        Self { log, coordinator }
+    }
+}
+
+/// Starts sampling the connectors, and returns the routes. `embedded` is `None` on Apache Kafka.
+pub fn router(
+    worker: &Worker,
+    streams: &Streams,
+    embedded: Option<&EmbeddedLog>,
+    bootstrap: &Bootstrap,
+    kinds: &Kinds,
+) -> Router {
+    overview::router(worker.clone(), streams.clone(), embedded, bootstrap)
+        .merge(topics::router(bootstrap, worker.clone()))
+        .merge(row_history::router(bootstrap, worker.clone()))
+        .merge(sink_target::router(bootstrap, worker.clone(), kinds.clone()))
+}

@@ -1,0 +1,324 @@
+//! Derives a connector's one-word state and a one-sentence explanation from its status (rule U4).
+//! No I/O.
+
+use highwater_control::text::items;
+use highwater_control::units;
+use highwater_worker::ConnectorSummary;
+use jiff::Timestamp;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::history::Trend;
+
+/// Time without a delivered record after which a running connector counts as idle, in milliseconds.
+const RECENT_MS: i64 = 15_000;
+
+/// A source connector's last measured lag is ignored if the connector has delivered no record for
+/// this many milliseconds. A connector that really has a backlog delivers continuously.
+const BUSY_MS: i64 = 4_000;
+
+/// Lag at which a connector or stream counts as behind, in seconds.
+pub(super) const BEHIND_SECONDS: f64 = 10.0;
+
+/// The states of a connector, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    Failed,
+    /// The log rejects writes, or a sink's target has stalled.
+    Blocked,
+    /// A task is starting, is retried after an error, or waits for its target.
+    Waiting,
+    /// The connector's lag is high, and there is no evidence that it is shrinking.
+    Behind,
+    Stopped,
+    Paused,
+    Snapshot,
+    #[serde(rename = "catching up")]
+    CatchingUp,
+    Moving,
+    Idle,
+    /// All tasks run on other servers, so this server has no metrics for them.
+    Remote,
+}
+
+impl State {
+    /// Returns whether the connector is running without a known problem.
+    pub(super) fn is_well(self) -> bool {
+        self >= Self::CatchingUp
+    }
+}
+
+/// A connector's state, with the reason.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct ConnectorAssessment {
+    pub(super) state: State,
+    pub(super) sentence: String,
+    pub(super) since: Option<String>,
+    /// The error that caused the state, as JSON with `code`, `what`, `kept` and `do`. Null if there
+    /// is no error.
+    pub(super) error: Value,
+}
+
+/// Returns the current lag in seconds. A source's last measured lag is ignored once the source
+/// stops delivering records.
+pub(super) fn lag_seconds(connector: &ConnectorSummary, now: Timestamp) -> Option<f64> {
+    let is_current = |lag: &f64| {
+        let limit_ms = if *lag < BEHIND_SECONDS { RECENT_MS } else { BUSY_MS };
+        connector.status["type"] == "sink" || has_delivered(connector, limit_ms, now)
+    };
+    let measured = connector.lag_ms.map(|ms| ms.max(0) as f64 / 1e3).filter(is_current);
+    let reported = facts(connector, "lag_seconds").filter_map(|it| it.parse().ok());
+    measured.or_else(|| reported.reduce(f64::max))
+}
+
+/// Returns each task's value for the entry `name` in the `facts` object of its status.
+pub(super) fn facts<'a>(
+    connector: &'a ConnectorSummary,
+    name: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let tasks = items(&connector.status["tasks"]).iter();
+    tasks.filter_map(move |task| task["highwater"]["facts"][name].as_str())
+}
+
+/// Returns the time at which a sink last skipped a record, in Unix milliseconds. Returns `None` if
+/// the sink wrote a record after that time, or within the last [`RECENT_MS`] milliseconds.
+fn only_skipping_at(connector: &ConnectorSummary, now: Timestamp) -> Option<i64> {
+    let is_followed = |skipped: &i64| {
+        let from = (*skipped).min(now.as_millisecond() - RECENT_MS);
+        connector.last_written_ms.is_some_and(|written| written >= from)
+    };
+    connector.last_skipped_ms.filter(|skipped| !is_followed(skipped))
+}
+
+/// Returns the assessment of a sink that skips bad records and delivers none. Skipping does not
+/// count as progress (rule U7).
+fn skipping(
+    connector: &ConnectorSummary,
+    task: &Value,
+    now: Timestamp,
+) -> Option<ConnectorAssessment> {
+    let is_recent = now.as_millisecond() - only_skipping_at(connector, now)? < RECENT_MS;
+    let sentence =
+        format!("Skipping bad records and delivering none; {} skipped so far", connector.skipped);
+    let state = if is_recent { State::Waiting } else { State::Idle };
+    Some(ConnectorAssessment { sentence, ..of_part(state, task) })
+}
+
+fn has_delivered(connector: &ConnectorSummary, within_ms: i64, now: Timestamp) -> bool {
+    connector.last_record_ms.is_some_and(|at| now.as_millisecond() - at < within_ms)
+}
+
+/// Determines a connector's overall state and its explanation, from the worst state among the
+/// connector and its tasks.
+pub(super) fn decide(
+    connector: &ConnectorSummary,
+    trend: Trend,
+    now: Timestamp,
+) -> ConnectorAssessment {
+    let (own, tasks) = (&connector.status["connector"], items(&connector.status["tasks"]));
+    // A task's verdict wins a tie, because it has the details.
+    let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
+    if let Some((state, part)) = troubled.min_by_key(|(state, _)| *state) {
+        let mut verdict = of_part(state, part);
+        if tasks.len() > 1 && part["id"].is_number() {
+            verdict.sentence = format!("Task {}: {}", part["id"], verdict.sentence);
+        }
+        return verdict;
+    }
+    let has_snapshot = |task: &&Value| task["highwater"]["facts"]["snapshot_table"].is_string();
+    match (tasks.first(), tasks.iter().find(has_snapshot)) {
+        (None, _) => of_part(State::Waiting, own),
+        (_, Some(task)) => of_part(State::Snapshot, task),
+        (Some(task), _) if connector.records.is_none() => of_part(State::Remote, task),
+        (Some(task), _) if let Some(skipping) = skipping(connector, task, now) => skipping,
+        (Some(task), _) if !has_delivered(connector, RECENT_MS, now) => {
+            let last = connector.last_record_ms.and_then(|at| Timestamp::from_millisecond(at).ok());
+            let verdict = of_part(State::Idle, task);
+            ConnectorAssessment {
+                since: last.map(|at| at.to_string()).or(verdict.since.clone()),
+                ..verdict
+            }
+        }
+        _ => moving(trend, lag_seconds(connector, now)),
+    }
+}
+
+/// Returns the state of a connector or task that is failed, stopped, paused, blocked or waiting.
+/// Returns `None` if it runs normally.
+fn trouble(part: &Value) -> Option<State> {
+    let own = &part["highwater"];
+    match part["state"].as_str()? {
+        "FAILED" => Some(State::Failed),
+        "STOPPED" => Some(State::Stopped),
+        "PAUSED" => Some(State::Paused),
+        _ if own["blocked"].is_object() || own["error"]["code"] == "LOG_NO_SPACE" => {
+            Some(State::Blocked)
+        }
+        _ if own["unconfirmed_since"].is_string() => Some(State::Waiting),
+        // A task that keeps failing is RUNNING for a moment after each restart.
+        "RUNNING" if own["restarts"].as_u64().unwrap_or(0) < 2 => None,
+        _ => Some(State::Waiting),
+    }
+}
+
+fn of_part(state: State, part: &Value) -> ConnectorAssessment {
+    let own = &part["highwater"];
+    let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
+    let cause = cause.unwrap_or(&Value::Null);
+    let sentence = match (state, cause["what"].as_str()) {
+        // The activity has the reason, such as the target's last error, and ends with the cause.
+        (State::Blocked, Some(what)) if cause["code"] == "TASK_STANDS_STILL" => {
+            let reason = own["error"]["what"].as_str().map(|reason| format!("{what}: {reason}"));
+            capitalized(reason.as_deref().or(own["activity"].as_str()).unwrap_or(what))
+        }
+        (State::Failed | State::Blocked, Some(what)) => capitalized(what),
+        (State::Waiting, Some(what)) => format!("Retrying: {what}"),
+        _ => capitalized(own["activity"].as_str().unwrap_or("The state is unknown")),
+    };
+    let since = [&cause["since"], &own["unconfirmed_since"], &own["since"]];
+    ConnectorAssessment {
+        state,
+        sentence,
+        since: since.into_iter().find_map(Value::as_str).map(str::to_owned),
+        error: cause.clone(),
+    }
+}
+
+fn moving(trend: Trend, lag: Option<f64>) -> ConnectorAssessment {
+    let pace =
+        trend.rate.filter(|rate| *rate > 0.0).map(|rate| format!(" at {}", units::rate(rate)));
+    let behind = lag.map(|lag| format!(", {} behind", units::duration(lag)));
+    let (state, outlook) = match (lag.filter(|lag| *lag >= BEHIND_SECONDS), trend.lag_slope) {
+        (None, _) => (State::Moving, String::new()),
+        (Some(lag), Some(slope)) if slope < -0.01 => {
+            (State::CatchingUp, format!("; caught up in about {}", units::duration(lag / -slope)))
+        }
+        (Some(_), Some(_)) => (State::Behind, "; the lag is not shrinking".to_owned()),
+        (Some(_), None) => (State::Behind, "; the trend is not known yet".to_owned()),
+    };
+    let (pace, behind) = (pace.unwrap_or_default(), behind.unwrap_or_default());
+    let sentence = format!("Delivering records{pace}{behind}{outlook}");
+    ConnectorAssessment { state, sentence, since: None, error: Value::Null }
+}
+
+/// Capitalizes a plain first word. Names such as `public.orders` keep their spelling.
+fn capitalized(text: &str) -> String {
+    let is_word = text.split(' ').next().is_some_and(|it| it.chars().all(char::is_alphabetic));
+    match text.split_at_checked(1).filter(|_| is_word) {
+        Some((first, rest)) => first.to_ascii_uppercase() + rest,
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const NOW: Timestamp = Timestamp::constant(1_000, 0);
+
+    fn part(state: &str, own: Value) -> Value {
+        json!({ "id": 1, "state": state, "highwater": own })
+    }
+
+    fn running() -> Value {
+        part("RUNNING", json!({ "activity": "streaming from slot s" }))
+    }
+
+    fn connector(state: &str, tasks: &[Value]) -> ConnectorSummary {
+        let status = json!({ "type": "source", "connector": { "state": state }, "tasks": tasks });
+        ConnectorSummary { status, records: Some(7), ..ConnectorSummary::default() }
+    }
+
+    #[test]
+    fn a_connector_has_the_state_of_its_worst_part() {
+        let error = json!({ "code": "LOG_NO_SPACE", "what": "the log is full" });
+        let cases = [
+            ("RUNNING", running(), State::Idle),
+            ("RUNNING", part("FAILED", json!({})), State::Failed),
+            ("PAUSED", part("FAILED", json!({})), State::Failed),
+            ("FAILED", running(), State::Failed),
+            ("RUNNING", part("RUNNING", json!({ "blocked": error })), State::Blocked),
+            ("RUNNING", part("RESTARTING", json!({ "error": error })), State::Blocked),
+            ("RUNNING", part("RESTARTING", json!({})), State::Waiting),
+            ("RUNNING", part("UNASSIGNED", json!({})), State::Waiting),
+            ("RUNNING", part("RUNNING", json!({ "restarts": 1 })), State::Idle),
+            ("RUNNING", part("RUNNING", json!({ "restarts": 2 })), State::Waiting),
+            ("RUNNING", part("RUNNING", json!({ "unconfirmed_since": "then" })), State::Waiting),
+            ("PAUSED", part("PAUSED", json!({})), State::Paused),
+            (
+                "RUNNING",
+                part("RUNNING", json!({ "facts": { "snapshot_table": "t" } })),
+                State::Snapshot,
+            ),
+        ];
+        for (state, task, expected) in cases {
+            let verdict =
+                decide(&connector(state, &[running(), task.clone()]), Trend::default(), NOW);
+            assert_eq!(verdict.state, expected, "{state} {task}");
+        }
+        let state = |connector| decide(&connector, Trend::default(), NOW).state;
+        assert_eq!(state(connector("STOPPED", &[])), State::Stopped);
+        assert_eq!(state(connector("RUNNING", &[])), State::Waiting);
+        let remote = ConnectorSummary { records: None, ..connector("RUNNING", &[running()]) };
+        assert_eq!(state(remote), State::Remote);
+    }
+
+    #[test]
+    fn skipped_records_are_not_progress() {
+        for (skipped_ago, written_ago, state, is_reported) in [
+            (100, None, State::Waiting, true),
+            (100, Some(60_000), State::Waiting, true),
+            (30_000, Some(60_000), State::Idle, true),
+            (100, Some(200), State::Moving, false),
+            (60_000, Some(30_000), State::Idle, false),
+        ] {
+            let time = |ago: i64| NOW.as_millisecond() - ago;
+            let connector = ConnectorSummary {
+                last_record_ms: Some(time(skipped_ago)).max(written_ago.map(time)),
+                last_skipped_ms: Some(time(skipped_ago)),
+                last_written_ms: written_ago.map(time),
+                ..connector("RUNNING", &[running()])
+            };
+            let found = decide(&connector, Trend::default(), NOW);
+            assert_eq!((found.state, found.sentence.starts_with("Skipping")), (state, is_reported));
+        }
+    }
+
+    #[test]
+    fn a_failure_names_its_task_cause_and_time() {
+        let error = json!({ "code": "X", "what": "public.t is gone" });
+        let failed = part("FAILED", json!({ "error": error, "since": "then" }));
+        let verdict = decide(&connector("RUNNING", &[running(), failed]), Trend::default(), NOW);
+        assert_eq!(verdict.sentence, "Task 1: public.t is gone");
+        assert_eq!((verdict.since.as_deref(), verdict.error), (Some("then"), error));
+    }
+
+    #[test]
+    fn lag_counts_only_while_records_flow() {
+        let decided = |age_ms, lag_ms, lag_slope| {
+            let connector = ConnectorSummary {
+                last_record_ms: Some(NOW.as_millisecond() - age_ms),
+                lag_ms: Some(lag_ms),
+                ..connector("RUNNING", &[running()])
+            };
+            let verdict = decide(&connector, Trend { rate: Some(1204.0), lag_slope }, NOW);
+            (verdict.state, verdict.sentence, lag_seconds(&connector, NOW))
+        };
+        let text = |rest| format!("Delivering records at 1,204/s, {rest}");
+        assert_eq!(decided(100, 40, None), (State::Moving, text("40 ms behind"), Some(0.04)));
+        assert_eq!(
+            decided(100, 600_000, Some(-2.0)),
+            (State::CatchingUp, text("10 min behind; caught up in about 5 min"), Some(600.0))
+        );
+        assert_eq!(decided(100, 600_000, Some(0.5)).0, State::Behind);
+        assert_eq!(decided(100, 600_000, None).0, State::Behind);
+        assert_eq!(decided(BUSY_MS, 600_000, Some(0.0)).0, State::Moving);
+        assert_eq!(
+            decided(RECENT_MS, 600_000, None),
+            (State::Idle, "Streaming from slot s".into(), None)
+        );
+    }
+}

@@ -1,0 +1,102 @@
+//! The state of the log: the embedded log's disk use, or whether Apache Kafka answers.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use highwater_control::cluster::{self, Cluster};
+use highwater_control::error::blocking;
+use highwater_kafka::{Bootstrap, OffsetSpec};
+use highwater_log::Log;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::pipelines::StoredTopic;
+use crate::full_log;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The provider of the overview's `log` field: the embedded log or an external Kafka cluster.
+pub(super) enum LogStatus {
+    Embedded(Log),
+    /// The latest status of an external Kafka cluster. A background task updates it, so that an
+    /// overview request never waits for Kafka.
+    Kafka(Arc<Mutex<Value>>),
+}
+
+impl LogStatus {
+    /// Starts a background task that checks a Kafka cluster's availability by querying `topic`.
+    pub(super) fn of_kafka(bootstrap: &Bootstrap, topic: &str) -> Self {
+        let status = Arc::new(Mutex::new(json!({ "bootstrap": bootstrap.to_string() })));
+        tokio::spawn(probe(Cluster::new(bootstrap), topic.to_owned(), Arc::downgrade(&status)));
+        Self::Kafka(status)
+    }
+
+    pub(super) async fn json(&self) -> Value {
+        match self {
+            Self::Embedded(log) => {
+                let log = log.clone();
+                // A volume that hangs must not block the runtime.
+                blocking(move || embedded(&log)).await.unwrap_or_default()
+            }
+            Self::Kafka(status) => status.lock().clone(),
+        }
+    }
+
+    /// Returns the topics of the embedded log. Returns `None` on Apache Kafka, where the list can be
+    /// large and would have to be requested.
+    pub(super) async fn topics(&self) -> Option<BTreeMap<String, StoredTopic>> {
+        let Self::Embedded(log) = self else { return None };
+        let log = log.clone();
+        blocking(move || stored_topics(&log)).await.ok()
+    }
+}
+
+fn stored_topics(log: &Log) -> BTreeMap<String, StoredTopic> {
+    let mut topics = BTreeMap::new();
+    for topic in log.topics() {
+        let partitions =
+            (0..topic.partitions).filter_map(|index| log.partition(&topic.name, index));
+        let bytes = partitions.map(|partition| partition.size()).sum();
+        topics.insert(topic.name, StoredTopic { bytes, has_owner: topic.config.owner().is_some() });
+    }
+    topics
+}
+
+fn embedded(log: &Log) -> Value {
+    let text = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string());
+    let usage = log.usage();
+    let (error, since) = full_log::condition(&usage).unzip();
+    json!({
+        "bytes": usage.held_bytes.to_string(),
+        "limit_bytes": text(usage.limit_bytes),
+        "volume_bytes": text(usage.volume.as_ref().map(|it| it.total)),
+        "volume_free_bytes": text(usage.volume.as_ref().map(|it| it.free)),
+        "error": error.map(|it| json!({ "code": it.code, "what": it.what, "kept": it.kept, "do": it.remedy })),
+        "since": since.map(|it| it.to_string()),
+    })
+}
+
+async fn probe(cluster: Cluster, topic: String, status: Weak<Mutex<Value>>) {
+    let mut failing_since = None;
+    loop {
+        let began = Timestamp::now();
+        let failure = cluster.reader.list_offset(&topic, 0, OffsetSpec::Latest).await.err();
+        failing_since = failure.as_ref().map(|_| failing_since.unwrap_or(began));
+        let error = failure.map(|error| {
+            cluster::failure(&error)
+                .kept("all acknowledged records; sources keep their positions")
+                .remedy("check the brokers and the network; connectors continue when Kafka answers")
+        });
+        match status.upgrade() {
+            Some(status) => {
+                let mut status = status.lock();
+                status["error"] = json!(error);
+                status["since"] = json!(failing_since.map(|it| it.to_string()));
+            }
+            None => return,
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}

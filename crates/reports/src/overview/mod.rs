@@ -1,0 +1,266 @@
+//! The state of the whole server and of one connector, for `highwater status` and the console.
+//! Uses `full_log`.
+
+mod assessment;
+mod consumer_groups;
+mod history;
+mod log_status;
+mod pipelines;
+mod rates;
+mod stream_lag;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use highwater_access::{Operation, Resource, Session, sees_whole_pipelines};
+use highwater_control::cluster::Cluster;
+use highwater_control::text::{items, plain};
+use highwater_kafka::Bootstrap;
+use highwater_streams::Streams;
+use highwater_worker::{ConnectorSummary, Worker};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::sink_target::has_incomplete_copy;
+use crate::EmbeddedLog;
+use crate::response::connector_not_found;
+use assessment::{ConnectorAssessment, State as Health};
+use consumer_groups::ConsumerGroups;
+use history::{History, Sample};
+use log_status::LogStatus;
+use pipelines::{Connector, Parts, Step, Stream};
+use rates::Rates;
+
+/// The parts of the server that the overview reports on.
+struct Overview {
+    worker: Worker,
+    streams: Streams,
+    log: LogStatus,
+    cluster: Cluster,
+    histories: Mutex<HashMap<String, History>>,
+    /// The consumer groups of the embedded log. `None` on Apache Kafka.
+    groups: Option<ConsumerGroups>,
+    /// The streams' rates. They are sampled only by requests, because reading the streams' status
+    /// makes them check their rules against the source databases.
+    stream_rates: Mutex<Rates<String>>,
+}
+
+/// Starts sampling the connectors, and returns the routes. `embedded` is `None` on Apache Kafka.
+pub(crate) fn router(
+    worker: Worker,
+    streams: Streams,
+    embedded: Option<&EmbeddedLog>,
+    bootstrap: &Bootstrap,
+) -> Router {
+    let log = embedded.map_or_else(
+        || LogStatus::of_kafka(bootstrap, worker.configs_topic()),
+        |embedded| LogStatus::Embedded(embedded.log.clone()),
+    );
+    let overview = Arc::new(Overview {
+        worker,
+        streams,
+        log,
+        cluster: Cluster::new(bootstrap),
+        histories: Mutex::default(),
+        groups: embedded.map(|embedded| ConsumerGroups::new(embedded, bootstrap)),
+        stream_rates: Mutex::default(),
+    });
+    tokio::spawn(keep_sampling(Arc::downgrade(&overview)));
+    Router::new()
+        .route("/highwater/v1/overview", get(server))
+        .route("/highwater/v1/overview/granted", get(granted))
+        .route("/highwater/v1/connectors/{name}/overview", get(connector))
+        .with_state(overview)
+}
+
+async fn keep_sampling(overview: Weak<Overview>) {
+    while let Some(overview) = overview.upgrade() {
+        let next = tokio::time::sleep(history::INTERVAL);
+        let connectors = overview.worker.summaries();
+        let of_sinks: HashSet<_> =
+            connectors.iter().filter_map(|it| it.topics.group.clone()).collect();
+        overview.sample(connectors);
+        if let Some(groups) = &overview.groups {
+            groups.sample(&of_sinks).await;
+        }
+        drop(overview);
+        next.await;
+    }
+}
+
+async fn server(
+    State(overview): State<Arc<Overview>>,
+    Extension(pass): Extension<Session>,
+) -> Json<Value> {
+    let log = overview.log.json().await;
+    report(&overview, log, &pass).await
+}
+
+/// Returns the server overview for a user who has grants only on individual resources. Omits the
+/// log's status, which requires a grant on the cluster.
+async fn granted(
+    State(overview): State<Arc<Overview>>,
+    Extension(pass): Extension<Session>,
+) -> Json<Value> {
+    report(&overview, Value::Null, &pass).await
+}
+
+/// Reports the connectors, streams and pipelines that the user may describe.
+async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
+    let stored = overview.log.topics().await;
+    let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
+    let now = Timestamp::now();
+    let mut summaries = overview.worker.summaries();
+    summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
+    let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
+    let mut streams = overview.stream_entries();
+    streams.retain(|it| it["name"].as_str().is_some_and(|name| is_shown(Resource::Stream(name))));
+    stream_lag::mark_behind(&overview.cluster, &mut streams).await;
+    let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
+    groups.retain(|group| is_shown(Resource::Group(&group.name)));
+    let steps = summaries.iter().zip(&connectors).map(|(summary, (state, entry))| Connector {
+        step: Step::of_connector(*state, entry),
+        topics: &summary.topics,
+        has_tables: summary.schema_topic.is_some(),
+    });
+    let is_complete = sees_whole_pipelines(pass);
+    let pipelines = pipelines::assemble(Parts {
+        connectors: steps.collect(),
+        streams: streams.iter().map(Stream::of).collect(),
+        groups,
+        stored: stored.as_ref(),
+        shows_topic: &|topic| is_shown(Resource::Topic(topic)),
+        is_complete,
+    });
+    // Sort all healthy states alike, so that a connector keeps its row as it alternates between
+    // moving and idle.
+    connectors.sort_by_key(|(state, _)| Health::Moving.min(*state));
+    let mut counts: BTreeMap<Health, usize> = BTreeMap::new();
+    for (state, _) in &connectors {
+        *counts.entry(*state).or_default() += 1;
+    }
+    let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
+        || streams.iter().chain([&log]).any(|it| it["error"].is_object());
+    let mut report = json!({
+        "at": format!("{now:.0}"),
+        "version": env!("CARGO_PKG_VERSION"),
+        "blocked": is_blocked,
+        "counts": counts,
+        "connectors": null,
+        "streams": streams,
+        "pipelines": pipelines,
+        "pipelines_complete": is_complete,
+        "log": log,
+    });
+    // `json!` would copy the largest part.
+    report["connectors"] = connectors.into_iter().map(|(_, entry)| entry).collect();
+    Json(report)
+}
+
+async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<String>) -> Response {
+    let Some(summary) = overview.worker.summary(&name) else { return connector_not_found(&name) };
+    let (_, mut entry) = overview.entry(&summary, Timestamp::now());
+    let histories = overview.histories.lock();
+    let history = histories.get(&name);
+    entry["samples"] = history.map_or_else(|| json!([]), History::points);
+    entry["changes"] = history.map_or_else(|| json!([]), History::changes);
+    Json(entry).into_response()
+}
+
+/// Returns a connector's state, such as `stopped`, if it may not have delivered the latest changes.
+pub(super) fn delay_of(connector: &ConnectorSummary) -> Option<String> {
+    let state = assessment::decide(connector, history::Trend::default(), Timestamp::now()).state;
+    (!state.is_well()).then(|| plain(&json!(state)))
+}
+
+fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
+    Sample { at, records: connector.records, lag_seconds: assessment::lag_seconds(connector, at) }
+}
+
+impl Overview {
+    /// Returns the status of every stream, with the rate at which it sends records to its clients.
+    fn stream_entries(&self) -> Vec<Value> {
+        let (mut streams, now) = (self.streams.status(), Instant::now());
+        let mut rates = self.stream_rates.lock();
+        rates.expire(now);
+        for stream in &mut streams {
+            let name = stream["name"].as_str().unwrap_or_default().to_owned();
+            let sent = stream["records_sent"].as_str().and_then(|count| count.parse().ok());
+            stream["rate"] = sent.and_then(|sent| rates.observe(name, sent, now)).into();
+        }
+        streams
+    }
+
+    fn sample(&self, connectors: Vec<ConnectorSummary>) {
+        let now = Timestamp::now();
+        let mut histories = self.histories.lock();
+        // The histories of deleted connectors are left in `previous`.
+        let mut previous = std::mem::take(&mut *histories);
+        for connector in connectors {
+            let mut history = previous.remove(&connector.name).unwrap_or_else(|| History::new(now));
+            let sample = sample_of(&connector, now);
+            let ConnectorAssessment { state, sentence, error, .. } =
+                assessment::decide(&connector, history.trend(&sample), now);
+            let state = if state.is_well() { json!("running") } else { json!(state) };
+            let (at, code) = (format!("{now:.0}"), &error["code"]);
+            history.note(json!({ "at": at, "state": state, "code": code, "sentence": sentence }));
+            history.add(sample);
+            histories.insert(connector.name, history);
+        }
+    }
+
+    /// Returns a connector's state, and its JSON entry for the overview. 64-bit numbers are strings
+    /// (rule U1).
+    fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> (Health, Value) {
+        let sample = sample_of(connector, now);
+        let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
+        let verdict = assessment::decide(connector, trend.unwrap_or_default(), now);
+        let own = &connector.status["connector"];
+        // The numbers of a source that cannot be reached are from before the error.
+        let is_retrying = verdict.state == Health::Waiting && verdict.error.is_object();
+        let hold = &own["highwater"]["hold"];
+        let hold = if is_retrying && hold["pressing"] != true { &Value::Null } else { hold };
+        // A task that is not reading reports stale facts, whereas the source's retention is still
+        // measured.
+        let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
+        let behind = assessment::facts(connector, "behind_bytes").next().filter(|_| is_reading);
+        let warnings = assessment::facts(connector, "warnings").flat_map(str::lines);
+        let tasks = items(&connector.status["tasks"]).iter();
+        let stale: Vec<_> =
+            tasks.flat_map(|task| items(&task["highwater"]["stale_tables"])).collect();
+        let dead_letters = &own["highwater"]["dead_letters"];
+        let is_incomplete = has_incomplete_copy(connector);
+        let lacks_records =
+            !stale.is_empty() || is_incomplete || dead_letters.as_str().is_some_and(|it| it != "0");
+        let entry = json!({
+            "name": connector.name,
+            "type": connector.status["type"],
+            "class": connector.class,
+            "state": verdict.state,
+            "sentence": verdict.sentence,
+            "at_rest": matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
+            "since": verdict.since,
+            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true || lacks_records,
+            "error": verdict.error,
+            "warnings": warnings.collect::<Vec<_>>(),
+            "stale_tables": stale,
+            "incomplete_copy": is_incomplete,
+            "rate": trend.and_then(|it| it.rate),
+            "lag_seconds": sample.lag_seconds,
+            "lag_bytes": behind.or(hold["facts"]["behind_bytes"].as_str()),
+            "lag_records": connector.lag_records.map(|it| it.to_string()),
+            "records": connector.records.map(|it| it.to_string()),
+            "skipped": connector.skipped.to_string(),
+            "hold": hold,
+            "dead_letters": dead_letters,
+            "dead_letter_topic": connector.dead_letter_topic,
+        });
+        (verdict.state, entry)
+    }
+}

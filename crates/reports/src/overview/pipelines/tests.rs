@@ -1,0 +1,158 @@
+use std::collections::BTreeMap;
+
+use highwater_connector::Routing;
+use highwater_control::text::{items, plain};
+use highwater_kafka::Subscription;
+use serde_json::json;
+
+use super::*;
+use crate::overview::assessment::State;
+
+struct Declared {
+    entry: Value,
+    state: State,
+    topics: ConnectorTopics,
+}
+
+/// A server whose log has the topics `stored`. Those that start with `trail` have an owner.
+#[derive(Default)]
+struct Server {
+    connectors: Vec<Declared>,
+    streams: Vec<Value>,
+    groups: Vec<Arc<Group>>,
+    stored: Vec<&'static str>,
+}
+
+impl Server {
+    fn add(&mut self, kind: &str, name: &str, state: State, topics: ConnectorTopics) {
+        let needs_attention = state <= State::Behind;
+        let entry = json!({ "name": name, "type": kind, "state": state, "needs_attention": needs_attention });
+        self.connectors.push(Declared { entry, state, topics });
+    }
+
+    fn source(&mut self, name: &str, state: State, routing: Routing) {
+        let (routing, auxiliary) = (Some(routing), [format!("{name}.schema")].into());
+        self.add(
+            "source",
+            name,
+            state,
+            ConnectorTopics { routing, auxiliary, ..Default::default() },
+        );
+    }
+
+    fn sink(&mut self, name: &str, state: State, subscription: Subscription) {
+        let subscription = Some(subscription);
+        self.add("sink", name, state, ConnectorTopics { subscription, ..Default::default() });
+    }
+
+    /// Returns the pipelines for a user who may describe all topics except `hidden`.
+    fn pipelines(&self, hidden: Option<&str>) -> Value {
+        let topic = |name: &&str| {
+            ((*name).to_owned(), StoredTopic { bytes: 10, has_owner: name.starts_with("trail") })
+        };
+        let stored: BTreeMap<_, _> = self.stored.iter().map(topic).collect();
+        let connectors = self.connectors.iter().map(|declared| Connector {
+            step: Step::of_connector(declared.state, &declared.entry),
+            topics: &declared.topics,
+            has_tables: true,
+        });
+        json!(assemble(Parts {
+            connectors: connectors.collect(),
+            streams: self.streams.iter().map(Stream::of).collect(),
+            groups: self.groups.clone(),
+            stored: Some(&stored),
+            shows_topic: &|topic| Some(topic) != hidden,
+            is_complete: hidden.is_none(),
+        }))
+    }
+}
+
+fn trail(name: &str) -> Routing {
+    Routing::Trail(name.to_owned())
+}
+
+fn listed(names: &[&str]) -> Subscription {
+    Subscription::Topics(names.iter().map(|name| (*name).to_owned()).collect())
+}
+
+/// Returns a line for each pipeline: its condition, sources, topics and readers.
+fn lines(pipelines: &Value) -> Vec<String> {
+    let names = |list: &Value| {
+        let names = items(list).iter().map(|it| plain(it.get("name").unwrap_or(it)));
+        names.collect::<Vec<_>>().join(",")
+    };
+    let line = |pipeline: &Value| {
+        let columns = ["sources", "topics", "readers"].map(|key| names(&pipeline[key]));
+        format!("{} {}", plain(&pipeline["condition"]), columns.join(">"))
+    };
+    items(pipelines).iter().map(line).collect()
+}
+
+#[test]
+fn a_failed_source_breaks_only_its_own_pipeline_of_a_shared_sink() {
+    let mut server = Server::default();
+    server.source("a", State::Moving, trail("a"));
+    server.source("b", State::Failed, trail("b"));
+    server.source("c", State::Paused, trail("c"));
+    server.sink("both", State::Moving, listed(&["a", "b"]));
+    let pipelines = server.pipelines(None);
+    assert_eq!(lines(&pipelines), ["broken b>b>both", "paused c>c>", "running a>a>both"]);
+    assert_eq!(pipelines[0]["sentence"], "Source b has failed, so nothing new arrives");
+    assert_eq!([&pipelines[0]["interrupted"], &pipelines[2]["interrupted"]], [true, false]);
+    assert_eq!(pipelines[2]["readers"][0]["shared"], true);
+}
+
+#[test]
+fn per_table_topics_belong_to_their_prefix() {
+    let stored = vec!["db.a", "db.b", "db.schema", "db2.a", "highwater.configs"];
+    let mut server = Server { stored, ..Server::default() };
+    server.source("db", State::Idle, Routing::Tables("db".to_owned()));
+    server.sink("all", State::Idle, Subscription::pattern(".*", "").unwrap());
+    server.sink("later", State::Idle, listed(&["db.c"]));
+    server.sink("one", State::Idle, Subscription::pattern(r"db\.a", "").unwrap());
+    let pipelines = server.pipelines(None);
+    assert_eq!(lines(&pipelines), ["unknown >db2.a>all", "running db>db.a,db.b>all,later,one"]);
+    let topics: Vec<_> = items(&pipelines[1]["readers"]).iter().map(|it| &it["topics"]).collect();
+    assert_eq!(json!(topics), json!([null, ["db.c"], ["db.a"]]));
+    assert_eq!(pipelines[1]["bytes"], "20");
+}
+
+#[test]
+fn sources_of_one_topic_share_a_pipeline_that_flows_while_one_delivers() {
+    let mut server = Server::default();
+    for (name, state) in [("a", State::Idle), ("b", State::Failed)] {
+        server.source(name, state, Routing::Shared(vec!["lines".to_owned()]));
+    }
+    let pipelines = server.pipelines(None);
+    assert_eq!(lines(&pipelines), ["broken b,a>lines>"]);
+    assert_eq!(pipelines[0]["id"], "source-a");
+    assert_eq!(pipelines[0]["interrupted"], false);
+}
+
+#[test]
+fn an_earlier_topic_of_a_source_is_not_fed_by_it() {
+    let mut server = Server { stored: vec!["trail-old", "trail-new"], ..Server::default() };
+    server.source("db", State::Moving, trail("trail-new"));
+    server.connectors[0].topics.active.insert("trail-old".to_owned());
+    server.streams.push(json!({ "name": "feed", "topic": "trail-old" }));
+    server.sink("early", State::Idle, listed(&["absent"]));
+    let pipelines = server.pipelines(None);
+    let expected = ["broken >trail-old>feed", "degraded >absent>early", "running db>trail-new>"];
+    assert_eq!(lines(&pipelines), expected);
+    assert_eq!([&pipelines[0]["origin"], &pipelines[1]["origin"]], ["gone", "missing"]);
+}
+
+#[test]
+fn a_hidden_topic_leaves_no_name_size_group_or_claim_of_absence() {
+    let mut server = Server { stored: vec!["trail-secret"], ..Server::default() };
+    server.streams.push(json!({ "name": "feed", "topic": "trail-secret" }));
+    let topics = [("trail-secret".to_owned(), GroupProgress { lag: 7, rate: None })].into();
+    server.groups.push(Arc::new(Group { name: "app".to_owned(), members: 1, topics }));
+    let whole = server.pipelines(None);
+    assert_eq!(lines(&whole), ["broken >trail-secret>feed,app"]);
+    assert_eq!(whole[0]["readers"][1]["lag_records"], "7");
+
+    let partial = server.pipelines(Some("trail-secret"));
+    assert_eq!(lines(&partial), ["unknown >>feed"]);
+    assert!(!partial.to_string().contains("secret") && partial[0]["bytes"].is_null());
+}

@@ -1,0 +1,39 @@
+//! Finds the streams whose slowest client is behind. A stream knows its clients' lag only in
+//! offsets, which says nothing without the topic's pace, so the log is asked for their age.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use highwater_control::cluster::Cluster;
+use highwater_kafka::OffsetSpec;
+use jiff::Timestamp;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::assessment::BEHIND_SECONDS;
+
+/// Time for all streams, which keeps an unreachable Kafka from delaying the overview.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Sets `behind` in each stream's entry. It is null if the log does not answer in time.
+pub(super) async fn mark_behind(cluster: &Cluster, streams: &mut [Value]) {
+    let asked = streams.iter().map(|stream| timeout(TIMEOUT, is_behind(cluster, stream)));
+    let answers = join_all(asked).await;
+    for (stream, answer) in streams.iter_mut().zip(answers) {
+        stream["behind"] = answer.ok().flatten().into();
+    }
+}
+
+/// Returns true if a client has yet to receive more offsets than the recent ones.
+async fn is_behind(Cluster { reader, .. }: &Cluster, stream: &Value) -> Option<bool> {
+    let lag = stream["slowest_clients"][0]["lag"].as_str().and_then(|lag| lag.parse::<i64>().ok());
+    let Some(lag) = lag.filter(|lag| *lag > 0) else { return Some(false) };
+    let topic = stream["topic"].as_str()?;
+    let partition = i32::try_from(stream["partition"].as_i64()?).ok()?;
+    let since_ms = Timestamp::now().as_millisecond() - (BEHIND_SECONDS * 1e3) as i64;
+    let recent =
+        reader.list_offset(topic, partition, OffsetSpec::Timestamp(since_ms)).await.ok()?;
+    let Some(recent) = recent else { return Some(true) };
+    let end = reader.list_offset(topic, partition, OffsetSpec::Latest).await.ok()??;
+    Some(lag > end.offset - recent.offset)
+}

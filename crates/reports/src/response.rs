@@ -1,0 +1,30 @@
+//! The parts that the responses of several routes share.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+
+/// Builds the JSON error response for a rejected HTTP request. The body has Kafka Connect's error
+/// fields, plus Highwater's error code, cause and remedy (rule U3).
+pub fn http_error(status: StatusCode, code: &str, what: &str, remedy: &str) -> Response {
+    let body = serde_json::json!({
+        "error_code": status.as_u16(),
+        "message": what,
+        "code": code,
+        "what": what,
+        "kept": "everything: nothing was changed",
+        "do": remedy,
+    });
+    (status, Json(body)).into_response()
+}
+
+pub(crate) fn connector_not_found(name: &str) -> Response {
+    let (what, remedy) = (format!("Connector {name} not found"), "highwater connector list");
+    http_error(StatusCode::NOT_FOUND, "CONNECTOR_NOT_FOUND", &what, remedy)
+}
+
+/// Marks a response that contains topic records, so that its row data is not masked. The route has
+/// already checked that the user may read the records.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Verbatim;

@@ -1,0 +1,344 @@
+//! Decides the state of each table of a replication. No I/O.
+//!
+//! A table is copied only if the target has confirmed it (rule U7): the source has no snapshot of
+//! it left to read, and the trail has none of its snapshot records after the sink's offset.
+
+use std::collections::BTreeMap;
+
+use highwater_cdc::baseline::ReadState;
+use highwater_control::kind::{Settings, setting};
+use highwater_control::text::items;
+use highwater_worker::{ConnectorSummary, TrailPosition};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::backlog::Unconfirmed;
+
+const INCOMPLETE: &str = "The sink reports that the copy is incomplete.";
+
+/// The states of a table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    Waiting,
+    Copying,
+    /// The target has confirmed the rows, but later changes are not being applied.
+    Copied,
+    /// The target has confirmed the rows, and both connectors run.
+    Following,
+    /// The settings do not copy the rows that existed before the start.
+    ChangesOnly,
+    /// The copy is known to differ until a snapshot repairs it.
+    Stale,
+    LeftOut,
+    /// The sink keeps no copy, and delivers the table's records.
+    Selected,
+    Unknown,
+}
+
+/// A table's state, with its reason and numbers. 64-bit numbers are strings (rule U1).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct Progress {
+    pub(super) state: State,
+    reason: Option<String>,
+    /// The rows that the source has read in the snapshot that it is taking.
+    rows_read: Option<String>,
+    rows_estimate: Option<String>,
+    /// The snapshot rows in the trail that the target has not confirmed.
+    rows_unconfirmed: Option<String>,
+}
+
+impl Progress {
+    pub(super) const fn of(state: State) -> Self {
+        Self { state, reason: None, rows_read: None, rows_estimate: None, rows_unconfirmed: None }
+    }
+
+    pub(super) fn because(state: State, reason: impl Into<String>) -> Self {
+        Self { reason: Some(reason.into()), ..Self::of(state) }
+    }
+}
+
+/// Returns true if a sink's settings make it skip the records from before its start.
+pub(super) fn begins_at_end(sink: &Settings) -> bool {
+    let is = |key, value| setting(sink, key).eq_ignore_ascii_case(value);
+    is("begin", "now")
+        || is("consumer.override.auto.offset.reset", "latest") && !is("begin", "snapshot")
+}
+
+/// The evidence about one trail and the sink that replicates it.
+pub(super) struct Replication {
+    pub(super) position: TrailPosition,
+    pub(super) unconfirmed: Unconfirmed,
+    pub(super) source: ConnectorSummary,
+    pub(super) sink: ConnectorSummary,
+    /// Whether a transform of the sink can drop records.
+    pub(super) reroutes: bool,
+    pub(super) began_at_end: bool,
+}
+
+fn tasks(connector: &ConnectorSummary) -> &[Value] {
+    items(&connector.status["tasks"])
+}
+
+fn fact<'a>(connector: &'a ConnectorSummary, name: &str) -> Option<&'a str> {
+    tasks(connector).iter().find_map(|task| task["highwater"]["facts"][name].as_str())
+}
+
+/// Returns true if all tasks run, and none retries or waits for its target.
+fn is_running(connector: &ConnectorSummary) -> bool {
+    let is_well = |task: &Value| {
+        let own = &task["highwater"];
+        task["state"] == "RUNNING"
+            && own["restarts"].as_u64().unwrap_or(0) < 2
+            && ["blocked", "unconfirmed_since"].iter().all(|key| own[key].is_null())
+    };
+    !tasks(connector).is_empty() && tasks(connector).iter().all(is_well)
+}
+
+fn by_table<'a>(entries: impl Iterator<Item = &'a Value>) -> BTreeMap<&'a str, &'a Value> {
+    entries.filter_map(|entry| Some((entry["table"].as_str()?, entry))).collect()
+}
+
+/// The tables whose copies a sink reports as incomplete.
+#[derive(PartialEq, Eq, Debug, Default)]
+struct Defects<'a> {
+    /// The SQL sink uses the names in the target, and other sinks those in the source.
+    names: Vec<&'a str>,
+    /// Whether the sink knows further tables that it does not name.
+    has_more: bool,
+}
+
+impl<'a> Defects<'a> {
+    fn of(sink: &'a ConnectorSummary) -> Self {
+        if let Some(list) = fact(sink, "tables_incomplete") {
+            return Self { names: list.split(", ").collect(), has_more: false };
+        }
+        // The SQL sink's warning names one table, and counts the others.
+        let warnings = fact(sink, "warnings").unwrap_or_default().lines();
+        let mut warnings = warnings.filter_map(|line| line.strip_prefix("table "));
+        let Some(warning) = warnings.find(|line| line.contains("; check the copy with")) else {
+            return Self::default();
+        };
+        let causes =
+            [" was dropped in the target", " may have wrong or", " has changes that could"];
+        let name = causes.iter().find_map(|cause| Some(warning.split_once(cause)?.0));
+        let recreated =
+            fact(sink, "tables_recreated").into_iter().flat_map(|list| list.split(", "));
+        Self {
+            names: name.into_iter().chain(recreated).collect(),
+            has_more: name.is_none() || warning.contains(" more tables are incomplete)"),
+        }
+    }
+}
+
+/// Returns true if a sink reports that its copy of a table differs from the source.
+pub(crate) fn has_incomplete_copy(sink: &ConnectorSummary) -> bool {
+    Defects::of(sink) != Defects::default()
+}
+
+/// A table's name in the source, and the name under which a SQL sink reports it.
+pub(super) struct Subject<'a> {
+    pub(super) table: &'a str,
+    pub(super) copy: Option<String>,
+}
+
+impl Subject<'_> {
+    fn is_named(&self, name: &str) -> bool {
+        self.table == name || self.copy.as_deref() == Some(name)
+    }
+}
+
+impl Replication {
+    /// Returns the progress of each subject.
+    pub(super) fn progress(&self, subjects: &[Subject<'_>]) -> Vec<Progress> {
+        let snapshots = by_table(items(&self.position.snapshots["tables"]).iter());
+        let stale = tasks(&self.source).iter().map(|task| &task["highwater"]["stale_tables"]);
+        let stale = by_table(stale.flat_map(items));
+        let defects = Defects::of(&self.sink);
+        let is_listed = |name: &&str| subjects.iter().any(|subject| subject.is_named(name));
+        let settled = self.settled(defects.has_more || !defects.names.iter().all(is_listed));
+        let decide = |subject: &Subject<'_>| {
+            let entry = |list: &BTreeMap<&str, &Value>| {
+                list.get(subject.table).map_or(Value::Null, |entry| (*entry).clone())
+            };
+            self.unfinished(subject.table, &entry(&snapshots), &entry(&stale)).unwrap_or_else(
+                || match defects.names.iter().any(|name| subject.is_named(name)) {
+                    true => Progress::because(State::Stale, INCOMPLETE),
+                    false => settled.clone(),
+                },
+            )
+        };
+        subjects.iter().map(decide).collect()
+    }
+
+    /// Returns the progress of a table whose current rows have not all reached the target.
+    fn unfinished(&self, table: &str, snapshot: &Value, stale: &Value) -> Option<Progress> {
+        let Some(captured) = &self.position.captured.tables else {
+            return Some(Progress::because(
+                State::Waiting,
+                "The source has not listed its tables.",
+            ));
+        };
+        let Some(read) = captured.get(table) else {
+            return Some(Progress::because(State::LeftOut, "The source does not capture it."));
+        };
+        let pending = self.unconfirmed.tables.get(table);
+        let rows_unconfirmed = pending.filter(|it| it.rows > 0).map(|it| it.rows.to_string());
+        let state = snapshot["state"].as_str().unwrap_or_default();
+        let is_read = fact(&self.source, "snapshot_table") == Some(table);
+        let is_queued = *read == ReadState::Snapshot || matches!(state, "reading" | "waiting");
+        if is_queued && (is_read || state == "reading") && is_running(&self.source) {
+            let number = |name| fact(&self.source, name).filter(|_| is_read);
+            return Some(Progress {
+                rows_read: number("snapshot_rows").or(snapshot["rows"].as_str()).map(str::to_owned),
+                rows_estimate: number("snapshot_rows_estimate").map(str::to_owned),
+                rows_unconfirmed,
+                ..self.copying(true)
+            });
+        }
+        if is_queued {
+            let waiting = Progress::because(State::Waiting, "The source has yet to read it.");
+            return Some(Progress { rows_unconfirmed, ..waiting });
+        }
+        let reason = stale["reason"].as_str().or(snapshot["reason"].as_str());
+        if stale.is_object()
+            || *read == ReadState::Stale
+            || matches!(state, "stale" | "failed")
+            || state == "cancelled" && reason.is_some()
+        {
+            let reason = reason.unwrap_or("it changed without row events");
+            return Some(Progress::because(State::Stale, format!("The source reports: {reason}.")));
+        }
+        pending.map(|pending| Progress { rows_unconfirmed, ..self.copying(pending.is_reached) })
+    }
+
+    fn copying(&self, is_reached: bool) -> Progress {
+        match (is_running(&self.sink), is_reached) {
+            (true, true) => Progress::of(State::Copying),
+            (true, false) => Progress::because(State::Waiting, "The sink has not reached it."),
+            (false, _) => Progress::because(State::Waiting, "The sink is not writing."),
+        }
+    }
+
+    /// Returns the progress of the tables that have no snapshot on its way and no known defect.
+    fn settled(&self, has_unnamed_defects: bool) -> Progress {
+        if self.position.confirmed.is_none() {
+            return Progress::because(State::Waiting, "The target has not confirmed any record.");
+        }
+        if fact(&self.sink, "history_incomplete").is_some() {
+            let reason = "Retention had deleted changes before the sink started.";
+            return Progress::because(State::Stale, reason);
+        }
+        // The offset outlives a change of the target, until the sink reads that target's checkpoint.
+        // A task that has failed or is restarted reports no facts, and so none of its defects.
+        let is_connected = fact(&self.sink, "rows_written").is_some();
+        let doubts = [
+            (!is_connected, "The sink is not connected to its target."),
+            (self.position.has_skipped, "The sink's position was moved past some records."),
+            (has_unnamed_defects, "The sink reports incomplete tables without naming all."),
+            (fact(&self.sink, "rows_waiting").is_some(), "Some rows violate a unique index."),
+            (self.reroutes, "A transform of the sink can drop or reroute records."),
+        ];
+        let doubt = doubts.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt));
+        if let Some(doubt) = doubt.or(self.unconfirmed.doubt) {
+            return Progress::because(State::Unknown, doubt);
+        }
+        if self.began_at_end || !self.position.captured.reads_data {
+            return Progress::because(State::ChangesOnly, "The settings skip the existing rows.");
+        }
+        let halt = if !self.position.captured.takes_requests {
+            "The source reads no changes."
+        } else if !is_running(&self.sink) {
+            "The sink is not applying changes."
+        } else if !is_running(&self.source) {
+            "The source is not reading changes."
+        } else {
+            return Progress::of(State::Following);
+        };
+        Progress::because(State::Copied, halt)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_cdc::baseline::SourceTables;
+    use serde_json::json;
+
+    use super::super::backlog::PendingCopy;
+    use super::*;
+
+    fn connector(state: &str, facts: Value) -> ConnectorSummary {
+        let status = json!({ "tasks": [{ "state": state, "highwater": { "facts": facts } }] });
+        ConnectorSummary { status, ..ConnectorSummary::default() }
+    }
+
+    fn sink_with(fact: &str, value: &str) -> ConnectorSummary {
+        connector("RUNNING", json!({ "rows_written": "0", fact: value }))
+    }
+
+    /// Returns the states of `s.a` and `s.b` in a healthy replication after `change`.
+    fn states(change: impl FnOnce(&mut Replication)) -> Vec<State> {
+        let tables = ["s.a", "s.b"];
+        let captured = SourceTables {
+            tables: Some(tables.map(|table| (table.to_owned(), ReadState::Idle)).into()),
+            reads_data: true,
+            takes_requests: true,
+            ..SourceTables::default()
+        };
+        let mut replication = Replication {
+            position: TrailPosition {
+                confirmed: Some(7),
+                baselines_until: 0,
+                has_skipped: false,
+                captured,
+                snapshots: Value::Null,
+            },
+            unconfirmed: Unconfirmed::default(),
+            source: connector("RUNNING", json!({})),
+            sink: sink_with("transactions", "0"),
+            reroutes: false,
+            began_at_end: false,
+        };
+        change(&mut replication);
+        let subjects = tables.map(|table| Subject { table, copy: Some(table.replace("s.", "")) });
+        replication.progress(&subjects).iter().map(|progress| progress.state).collect()
+    }
+
+    #[test]
+    fn a_table_is_copied_only_after_the_target_has_confirmed_it() {
+        use State::{Copied, Copying, Following, Unknown, Waiting};
+        assert_eq!(states(|_| ()), [Following; 2]);
+        let pending = |is_reached| [("s.a".to_owned(), PendingCopy { rows: 0, is_reached })].into();
+        assert_eq!(states(|it| it.unconfirmed.tables = pending(true)), [Copying, Following]);
+        assert_eq!(states(|it| it.unconfirmed.tables = pending(false)), [Waiting, Following]);
+        let queued = json!({ "tables": [{ "table": "s.b", "state": "waiting" }] });
+        assert_eq!(states(|it| it.position.snapshots = queued), [Following, Waiting]);
+        assert_eq!(states(|it| it.position.confirmed = None), [Waiting; 2]);
+        assert_eq!(states(|it| it.unconfirmed.doubt = Some("")), [Unknown; 2]);
+        assert_eq!(states(|it| it.position.has_skipped = true), [Unknown; 2]);
+        assert_eq!(states(|it| it.sink = connector("RUNNING", json!({}))), [Unknown; 2]);
+        let failed =
+            ConnectorSummary { last_written_ms: Some(1), ..connector("FAILED", json!({})) };
+        assert_eq!(states(|it| it.sink = failed), [Unknown; 2]);
+        assert_eq!(states(|it| it.source = connector("PAUSED", json!({}))), [Copied; 2]);
+        assert_eq!(states(|it| it.began_at_end = true), [State::ChangesOnly; 2]);
+    }
+
+    #[test]
+    fn a_defect_that_the_sink_does_not_name_casts_doubt_on_every_table() {
+        use State::{Following, Stale, Unknown};
+        let warned = |name: &str, others: &str| {
+            let warning = format!(
+                "table {name} has changes that could not be applied completely{others}; check the copy with"
+            );
+            states(|it| it.sink = sink_with("warnings", &warning))
+        };
+        assert_eq!(warned("a", ""), [Stale, Following]);
+        assert_eq!(warned("a", " (1 more tables are incomplete)"), [Stale, Unknown]);
+        assert_eq!(warned("other", ""), [Unknown; 2]);
+        assert_eq!(
+            states(|it| it.sink = sink_with("tables_incomplete", "s.b")),
+            [Following, Stale]
+        );
+    }
+}

@@ -1,0 +1,321 @@
+//! Checks the target database before replication starts. A target is rejected if replicating to it
+//! would damage the source, overwrite existing rows, or fail.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::name_pattern;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::rejected;
+use highwater_control::remedy;
+use highwater_control::remedy::{OVERWRITE, Remedy};
+use highwater_control::selection::{name_filter, selected};
+use highwater_verify::{Cause, Database, Engine, Listed, TableName};
+use serde_json::Value;
+
+use super::config::sink_place;
+use super::obstacles::{self, Features, Obstacle, listed};
+
+/// The table in which the sink stores its position.
+pub(super) const OFFSETS: &str = "highwater_offsets";
+
+/// A query for the MySQL session's account, in `GRANT` syntax.
+pub(super) const MYSQL_USER: &str =
+    "SELECT CONCAT(QUOTE(REGEXP_REPLACE(CURRENT_USER(), '@[^@]*$', '')), '@',
+    QUOTE(SUBSTRING_INDEX(CURRENT_USER(), '@', -1)))";
+
+/// The planned pipeline's settings, as input to the checks of the target database.
+pub(super) struct Setup<'a> {
+    /// The source connector's configuration.
+    pub(super) config: &'a Value,
+    /// The source connector's configuration from an earlier run. It shows which target tables the
+    /// sink has already written. `None` if the sink has written no table.
+    pub(super) earlier: Option<&'a Value>,
+    /// The sink's `table.name.format`.
+    pub(super) format: Option<&'a str>,
+    /// Whether the sink has `schema.evolution=follow`. Such a sink applies schema changes, and
+    /// writes a partition's rows to the partitioned table.
+    pub(super) follows: bool,
+    pub(super) may_overwrite: bool,
+    /// The sink's configuration, if the sink does not exist yet.
+    pub(super) new_sink: Option<&'a Value>,
+}
+
+/// The information collected by a successful check of the target database.
+#[derive(Default)]
+pub(super) struct Checked {
+    /// The source tables that are selected for replication.
+    pub(super) tables: Vec<Listed>,
+    /// The settings that a new sink needs for this target.
+    pub(super) sink_settings: Vec<(&'static str, &'static str)>,
+}
+
+/// Rejects a target database that this server already replicates to the source database, because
+/// changes would loop.
+pub(super) fn no_cycle(
+    connectors: &Value,
+    source: &Endpoint,
+    target: &Endpoint,
+) -> Result<(), CommandError> {
+    let connectors = connectors.as_object().into_iter().flatten();
+    let configs: Vec<&Value> = connectors.map(|(_, it)| &it["info"]["config"]).collect();
+    let captures = |config: &Value, [host, port, database]: &[String; 3]| {
+        let databases = config["database.include.list"].as_str().unwrap_or_default();
+        config["database.hostname"] == *host
+            && config["database.port"].as_str().is_none_or(|it| it == port)
+            && (config["database.dbname"] == *database
+                || databases.split(',').any(|it| it == name_pattern(database)))
+    };
+    let mut reached = vec![target.place().map(str::to_owned)];
+    let mut next = 0;
+    while let Some(place) = reached.get(next).cloned() {
+        next += 1;
+        let trails = configs
+            .iter()
+            .filter(|it| captures(it, &place))
+            .filter_map(|it| it["topic.prefix"].as_str());
+        for sink in trails.flat_map(|trail| configs.iter().filter(move |it| it["topics"] == trail))
+        {
+            match sink_place(sink) {
+                Some(place) if place == source.place() => {
+                    let name = sink["name"].as_str().unwrap_or_default();
+                    let what = format!(
+                        "connector {name} already writes the target's changes into the source, so changes would circulate forever"
+                    );
+                    return Err(rejected(
+                        &what,
+                        "remove that pipeline first, or choose another target",
+                    ));
+                }
+                place => reached.extend(place.filter(|it| !reached.contains(it))),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the target, and changes nothing in either database.
+pub(super) async fn target(
+    source: &mut Database,
+    target: &mut Database,
+    setup: &Setup<'_>,
+) -> Result<Checked, CommandError> {
+    let names = target.target_names(source, setup.format).await?;
+    let all = source.tables().await?;
+    let tables = selected(setup.config, &all)?;
+    let own = names.unqualified(OFFSETS);
+    let existing: BTreeSet<TableName> =
+        target.tables().await?.into_iter().map(|table| table.name).collect();
+    // The source table whose name the target table has.
+    let owner = |table: &Listed| match setup.follows && !existing.contains(&names.of(&table.name)) {
+        true => root_of(table, &all).clone(),
+        false => table.name.clone(),
+    };
+    let mut copies = BTreeMap::from([(own.clone(), None)]);
+    let owners: BTreeSet<TableName> = tables.iter().map(owner).collect();
+    for table in &owners {
+        let copy = names.of(table);
+        if let Some(other) = copies.insert(copy.clone(), Some(table)) {
+            let other = other.map_or_else(|| "the sink's offsets".to_owned(), ToString::to_string);
+            return Err(rejected(
+                &format!("{other} and {table} would both be written to {copy}"),
+                "leave one out with --tables, or add --sink-set 'table.name.format=${source.schema}_${source.table}'",
+            ));
+        }
+    }
+    let is_captured = match source.engine {
+        Engine::Postgres => source.name == target.name,
+        Engine::MySql => {
+            let databases = name_filter(setup.config, "database")?;
+            copies.keys().any(|copy| databases.accepts(&copy.schema))
+        }
+    };
+    if is_captured && (source.server == target.server || is_standby_of(source, target).await) {
+        return Err(rejected(
+            "the target is a database that the source connector captures, so the sink would overwrite the source's tables or feed its own writes back",
+            "choose another database as the target; it can be on the same server",
+        ));
+    }
+    let wanted = copies.keys().map(|copy| (copy, existing.contains(copy)));
+    let mut found = Vec::from_iter(missing_privileges(target, wanted, setup.follows).await?);
+    let written =
+        setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
+    let written: BTreeSet<_> =
+        written.iter().map(|table| names.of(&owner(table))).chain([own]).collect();
+    let features = Features::read(target, &copies.keys().collect()).await?;
+    found.extend(features.unwritable());
+    let is_foreign = |copy: &&TableName| existing.contains(*copy) && !written.contains(*copy);
+    if !setup.may_overwrite {
+        let foreign = copies.keys().filter(is_foreign).collect();
+        found.extend(filled_tables(target, foreign, found.is_empty()).await?);
+    }
+    Ok(Checked { tables, ..conclude(target, setup, &features, found).await? })
+}
+
+/// Finishes the check of the target database, and returns the settings that a new sink needs. Fails
+/// if `found` contains a problem, or if choosing the settings reveals one.
+pub(super) async fn conclude(
+    target: &mut Database,
+    setup: &Setup<'_>,
+    features: &Features,
+    mut found: Vec<Obstacle>,
+) -> Result<Checked, CommandError> {
+    let mut sink_settings = Vec::new();
+    if let Some(sink) = setup.new_sink {
+        sink_settings.extend(obstacles::NEW_SINK);
+        sink_settings.extend(features.suspension(target, sink, &mut found).await?);
+    }
+    obstacles::report(&found).map(|()| Checked { tables: Vec::new(), sink_settings })
+}
+
+/// Checks that the target `tables` are empty, and returns an `Obstacle` that names those with rows.
+///
+/// If `can_read` is false, tables that the user may not read are skipped, because the missing
+/// privilege is reported separately.
+pub(super) async fn filled_tables(
+    target: &mut Database,
+    tables: Vec<&TableName>,
+    can_read: bool,
+) -> Result<Option<Obstacle>, CommandError> {
+    let mut filled = Vec::new();
+    for table in tables {
+        match target.rows(&format!("SELECT 1 FROM {} LIMIT 1", table.quoted(target.engine))).await {
+            Err(error) if !can_read && error.cause == Cause::Denied => {}
+            rows => filled.extend(rows?.first().map(|_| table.to_string())),
+        }
+    }
+    let subject = match &filled[..] {
+        [] => return Ok(None),
+        [table] => format!("table {table} already has"),
+        _ => format!("tables {} already have", listed(&filled)),
+    };
+    Ok(Some(Obstacle {
+        exit: Exit::Refused,
+        what: format!("the target's {subject} rows, which the sink would replace or delete"),
+        advice: remedy!["check that the source URL comes first; to replace the rows, ", OVERWRITE],
+        sql: Vec::new(),
+    }))
+}
+
+/// Returns the name of the topmost partitioned table that contains `table`. If `table` is not a
+/// partition, returns the name of `table`.
+pub(super) fn root_of<'a>(table: &'a Listed, all: &[Listed]) -> &'a TableName {
+    let is_root = |name: &&TableName| {
+        all.iter().any(|other| other.ancestors.is_empty() && other.name == **name)
+    };
+    table.ancestors.iter().find(is_root).unwrap_or(&table.name)
+}
+
+/// Returns true if the source is a PostgreSQL physical standby with the same system identifier as
+/// the target.
+async fn is_standby_of(source: &mut Database, target: &mut Database) -> bool {
+    let sql = "SELECT system_identifier FROM pg_control_system()";
+    if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
+        return false;
+    }
+    let standby = source.value(&format!("{sql} WHERE pg_is_in_recovery()")).await;
+    standby.ok().zip(target.value(sql).await.ok()).is_some_and(|(standby, other)| standby == other)
+}
+
+/// Returns an `Obstacle` if the target database's user lacks the privileges to write the existing
+/// tables or to create the missing ones. Fails if the target is read-only.
+pub(super) async fn missing_privileges(
+    target: &mut Database,
+    tables: impl Iterator<Item = (&TableName, bool)>,
+    follows: bool,
+) -> Result<Option<Obstacle>, CommandError> {
+    let (is_read_only, user) = match target.engine {
+        Engine::Postgres => (
+            "SELECT (pg_is_in_recovery() OR current_setting('default_transaction_read_only')::bool)::int",
+            "SELECT quote_ident(current_user)",
+        ),
+        Engine::MySql => ("SELECT @@GLOBAL.read_only NOT IN ('0', 'OFF')", MYSQL_USER),
+    };
+    if target.value(is_read_only).await? == "1" {
+        return Err(rejected(
+            "the target is read-only",
+            "choose a primary server that accepts writes",
+        ));
+    }
+    let (user, mut grants) = (target.value(user).await?, BTreeSet::new());
+    for (table, exists) in tables {
+        let lacking = match target.engine {
+            Engine::Postgres => postgres_lacks(target, table, exists).await?,
+            Engine::MySql => mysql_lacks(target, table, exists, follows).await,
+        };
+        grants.extend(lacking.map(|what| format!("GRANT {what} TO {user}")));
+    }
+    Ok((!grants.is_empty()).then(|| Obstacle {
+        exit: Exit::Denied,
+        what: format!("user {user} cannot create or write the tables of the target"),
+        advice: Remedy::default(),
+        sql: grants.into_iter().collect(),
+    }))
+}
+
+/// Returns the PostgreSQL privileges that the user lacks to write or create a target table, in
+/// `GRANT` syntax. Returns `None` if none is missing.
+async fn postgres_lacks(
+    target: &mut Database,
+    table: &TableName,
+    exists: bool,
+) -> Result<Option<String>, CommandError> {
+    let engine = target.engine;
+    let schema = if table.schema.is_empty() { "public" } else { &table.schema };
+    let needs = if exists { "TRUE" } else { "has_schema_privilege(oid, 'CREATE')" };
+    let sql = format!(
+        "SELECT has_schema_privilege(oid, 'USAGE') AND {needs} FROM pg_namespace WHERE nspname = {}",
+        engine.literal(schema)
+    );
+    let (sql, grant) = match target.value(&sql).await?.as_str() {
+        "f" => return Ok(Some(format!("USAGE, CREATE ON SCHEMA {}", engine.quoted(schema)))),
+        "t" if !exists => return Ok(None),
+        "t" => {
+            let name = table.quoted(engine);
+            let sql = format!(
+                "SELECT bool_and(has_table_privilege({}, p)) FROM unnest('{{SELECT,INSERT,UPDATE,DELETE}}'::text[]) p",
+                engine.literal(&name)
+            );
+            (sql, format!("SELECT, INSERT, UPDATE, DELETE ON {name}"))
+        }
+        _ => (
+            "SELECT has_database_privilege(current_database(), 'CREATE')".to_owned(),
+            format!("CREATE ON DATABASE {}", engine.quoted(&target.name)),
+        ),
+    };
+    Ok((target.value(&sql).await? != "t").then_some(grant))
+}
+
+/// Returns the MySQL privileges to grant if the user cannot write or create a target table, in
+/// `GRANT` syntax.
+///
+/// The check prepares statements without running them, so it also covers privileges granted through
+/// roles.
+async fn mysql_lacks(
+    target: &mut Database,
+    table: &TableName,
+    exists: bool,
+    follows: bool,
+) -> Option<String> {
+    let (engine, name) = (target.engine, table.quoted(target.engine));
+    let mut statements =
+        vec![format!("INSERT INTO {name} () VALUES ()"), format!("DELETE FROM {name}")];
+    statements.extend((!exists).then(|| format!("CREATE TABLE {name} (id INT)")));
+    for statement in statements {
+        let prepared =
+            target.rows(&format!("PREPARE probe FROM {}", engine.literal(&statement))).await;
+        if prepared.is_err_and(|error| error.cause == Cause::Denied) {
+            // Renaming a table needs DROP. The other privileges are for --schema full and the cut-over.
+            let more = if follows {
+                ", DROP, REFERENCES, TRIGGER, CREATE VIEW, CREATE ROUTINE"
+            } else {
+                ""
+            };
+            return Some(format!(
+                "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER{more} ON {}.*",
+                engine.quoted(&table.schema)
+            ));
+        }
+    }
+    None
+}

@@ -1,0 +1,473 @@
+//! Checks the target database's tables after the sink has caught up, and requests snapshots to
+//! refill dropped tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use highwater_connector::{name_part, qualified_name};
+use highwater_control::connector::{Connectors, has_snapshot_rows};
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{TargetCheck, TargetState, incomplete};
+use highwater_control::remedy::RETRY;
+use highwater_control::selection::selected;
+use highwater_control::server::tables::{described_tables, request_snapshots};
+use highwater_control::server::{Server, path};
+use highwater_control::text::{plain, printable, shell_word};
+use highwater_verify::{Cause, Database, Engine, TableName};
+use serde_json::Value;
+
+use super::checks::{OFFSETS, root_of};
+use super::config::table_format;
+use super::cutover::marker::refuse_resumption;
+use super::evolution;
+use super::replaced::{delivers_all_rows, has_rows, is_replaced, is_set_aside};
+
+/// The table in which the sink lists the tables that it has written.
+const TABLES: &str = "highwater_tables";
+
+/// The `defect` value with which the sink marks a target table that was dropped, until a complete
+/// snapshot refills the table.
+const DROPPED: &str = "dropped";
+
+/// The `defect` value with which the sink marks a target table that has a column without values.
+/// Only a snapshot can fill that column.
+const UNFILLED: &str = "unfilled";
+
+/// Time allowed for a running sink to notice that its checkpoint is missing from the target
+/// database.
+const CLAIM_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Time allowed for a running sink to insert rows that it has deferred because they conflict with a
+/// unique index.
+const WAITING_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A source table that the target should have.
+struct Expected {
+    table: String,
+    presence: Presence,
+    /// Whether the sink has recorded in `highwater_tables` that it has written this table.
+    is_written: bool,
+    /// The reason why the target table differs from the source table, as recorded by the sink.
+    defect: Option<String>,
+}
+
+/// The result of looking for a source table's copy in the target database.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    /// The target table is gone, or was replaced or emptied by somebody else.
+    Missing,
+    /// The target table has no rows, and only a snapshot can show whether the source table has any.
+    Empty,
+}
+
+impl Expected {
+    /// Returns true if the target table exists, but lacks some of the source's changes.
+    fn is_stale(&self) -> bool {
+        self.presence != Presence::Missing
+            && self.defect.as_deref().is_some_and(|defect| defect != DROPPED && defect != UNFILLED)
+    }
+
+    /// Describes why the target table needs a snapshot.
+    fn problem(&self) -> String {
+        let problem = match self.defect.as_deref() {
+            Some(UNFILLED) => "lacks values that a migration set",
+            _ if self.is_stale() => {
+                "is stale, because some changes could not be applied completely"
+            }
+            None if self.presence == Presence::Empty => "is empty, which may be right",
+            _ => "was dropped in the target",
+        };
+        format!("the copy of {} {problem}", self.table)
+    }
+}
+
+/// Checks that a pipeline's target database has all expected tables, and requests snapshots to
+/// refill missing ones.
+pub(crate) struct Copies<'a> {
+    target: &'a mut Endpoint,
+    source_config: &'a Value,
+    sink_config: &'a Value,
+    /// The target tables that were incomplete in the first check that found incomplete tables.
+    /// Later checks report only tables from this set.
+    suspects: Option<BTreeSet<String>>,
+    has_refilled: bool,
+    is_sink_new: bool,
+    lost_since: Option<Instant>,
+    waiting_since: Option<Instant>,
+}
+
+impl<'a> Copies<'a> {
+    pub(crate) const fn new(
+        target: &'a mut Endpoint,
+        source_config: &'a Value,
+        sink_config: &'a Value,
+    ) -> Self {
+        Self {
+            target,
+            source_config,
+            sink_config,
+            suspects: None,
+            has_refilled: false,
+            is_sink_new: false,
+            lost_since: None,
+            waiting_since: None,
+        }
+    }
+
+    /// Sets whether this command has created the sink, so that its empty copies need no second look.
+    pub(super) const fn of_new_sink(mut self, is_new: bool) -> Self {
+        self.is_sink_new = is_new;
+        self
+    }
+
+    /// Requests a snapshot of those of `tables` that are incomplete, or fails if that is not
+    /// possible. If the sink's checkpoint `is_lost`, all tables are incomplete.
+    async fn refill(
+        &mut self,
+        api: &dyn Server,
+        Connectors { source: connector, sink, .. }: Connectors<'_>,
+        mut tables: Vec<Expected>,
+        is_lost: bool,
+    ) -> Result<TargetState, CommandError> {
+        let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
+        let skipped = plain(&self.source_config["skipped.operations"]);
+        let skips_deletes = skipped.split(',').any(|operation| operation.trim() == "d");
+        let doubts_empty = may_refill
+            && !skips_deletes
+            && !self.is_sink_new
+            && delivers_all_rows(self.source_config);
+        tables.retain(|table| {
+            is_lost
+                || table.defect.is_some()
+                || table.presence == Presence::Missing && (table.is_written || may_refill)
+                || table.presence == Presence::Empty && doubts_empty
+        });
+        if !is_lost && !self.keep_lasting(&mut tables) {
+            return Ok(TargetState::Unsettled);
+        }
+        // Without snapshot marks a refill never counts as complete, and repeats rows that have no key.
+        let is_archive = skips_deletes && !is_lost && tables.iter().any(|table| table.is_written);
+        tables.retain(|table| table.is_written || !is_archive);
+        tables.sort_by_key(|table| table.defect.is_none() && table.presence == Presence::Empty);
+        let Some(first) = tables.first() else {
+            return Ok(if is_lost { self.refilled() } else { TargetState::Complete });
+        };
+        let what = if is_lost {
+            "the target has lost the sink's checkpoint".to_owned()
+        } else {
+            first.problem()
+        };
+        let stale = tables.iter().filter(|table| table.is_stale());
+        let stale: Vec<_> = stale.map(|table| shell_word(&table.table)).collect();
+        // A snapshot does not supply the missing changes to a sink that only appends rows.
+        let appends = [("write.mode", "history"), ("insert.mode", "insert")]
+            .iter()
+            .any(|(key, value)| plain(&self.sink_config[key]).trim().eq_ignore_ascii_case(value));
+        let tables: Vec<_> = tables.iter().map(|expected| expected.table.clone()).collect();
+        if !may_refill || is_archive || appends && !is_lost && !stale.is_empty() {
+            let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
+            let words = printable(words.join(" ").as_bytes());
+            let mut remedy = format!("run highwater snapshot {connector} {words}");
+            if is_archive {
+                remedy = format!(
+                    "only a backup has the rows that the source deleted. For the others, empty the copy if it \
+                     has no key, and {remedy} --wait; then run the DELETE in the warning of highwater connector show {sink}"
+                );
+            }
+            return Err(incomplete(&what, remedy));
+        }
+        if !stale.is_empty() {
+            api.operator().warn(&format!(
+                "some changes could not be applied completely; running highwater snapshot {connector} {}",
+                printable(stale.join(" ").as_bytes())
+            ));
+        }
+        api.operator().note(&format!(
+            "{}; reading {} of the source's tables again",
+            printable(what.as_bytes()),
+            tables.len()
+        ));
+        match request_snapshots(api, connector, &tables).await {
+            // The next check reports the tables that the sink had written.
+            Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => Err(error),
+            _ => Ok(self.refilled()),
+        }
+    }
+
+    /// Removes from `incomplete` the tables that were complete in an earlier check. Returns false
+    /// if there is no earlier result yet, in which case the caller must check again.
+    ///
+    /// One check is not enough: a table also looks incomplete if it was created or renamed in the
+    /// source just after the pipeline caught up.
+    fn keep_lasting(&mut self, incomplete: &mut Vec<Expected>) -> bool {
+        match &self.suspects {
+            Some(suspects) => incomplete.retain(|expected| suspects.contains(&expected.table)),
+            None if incomplete.is_empty() => {}
+            None => {
+                self.suspects =
+                    Some(incomplete.iter().map(|expected| expected.table.clone()).collect());
+                return false;
+            }
+        }
+        true
+    }
+
+    const fn refilled(&mut self) -> TargetState {
+        self.has_refilled = true;
+        TargetState::Unsettled
+    }
+
+    /// Lists the source tables that the target database should have: those that the connector has
+    /// published a schema for and still captures.
+    async fn expected(
+        &self,
+        api: &dyn Server,
+        Connectors { source: connector, sink, .. }: Connectors<'_>,
+        source: &mut Database,
+        target: &mut Database,
+    ) -> Result<Vec<Expected>, CommandError> {
+        let (config, settings) = (self.source_config, self.sink_config);
+        let described = BTreeSet::from_iter(described_tables(api, connector).await?);
+        let names = target.target_names(source, table_format(settings).as_deref()).await?;
+        let written =
+            own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+        // A row without a source table has a copy's state or mapping as JSON.
+        let states = written.iter().filter(|row| row.first().is_some_and(String::is_empty));
+        let states: Vec<Value> =
+            states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
+        let ignores_case =
+            target.engine == Engine::MySql || settings["quote.identifiers"] == "false";
+        let folded = |name: &str| if ignores_case { name.to_lowercase() } else { name.to_owned() };
+        let qualified = |name: &TableName| qualified_name(&name.schema, &name.table);
+        let mut existing = BTreeMap::new();
+        for name in target.tables().await?.into_iter().map(|it| it.name) {
+            if name == names.unqualified(&name.table) {
+                existing.insert(folded(&name_part(&name.table)), name.clone());
+            }
+            existing.insert(folded(&qualified(&name)), name);
+        }
+        // These settings can rename a table, or leave it out.
+        let is_predictable =
+            settings["transforms"].is_null() && settings["schema.evolution"] != "none";
+        let database = match source.engine {
+            Engine::Postgres => format!("{}.", name_part(&source.name)),
+            Engine::MySql => String::new(),
+        };
+        let full_name = |name: &TableName| format!("{database}{}", qualified(name));
+        let copies_of = |name: &TableName| {
+            let full = full_name(name);
+            written
+                .iter()
+                .filter(move |row| row.first() == Some(&full))
+                .filter_map(|row| row.last())
+        };
+        let copy_of = |name: &TableName| {
+            copies_of(name).find(|copy| !is_set_aside(copy) || is_set_aside(&name.table)).cloned()
+        };
+        let all = source.tables().await?;
+        // A table can be empty for a moment, so an empty copy is refilled once and is never an error.
+        let checks_rows = is_predictable
+            && has_snapshot_rows(config)
+            && delivers_all_rows(config)
+            && !self.has_refilled;
+        let mut expected = Vec::new();
+        for listed in &selected(config, &all)? {
+            let table = qualified(&listed.name);
+            if !described.contains(&table) {
+                continue;
+            }
+            // A partition without a table of its own in the target is part of its root's copy.
+            let name = match evolution::follows(settings) && copy_of(&listed.name).is_none() {
+                true => root_of(listed, &all),
+                false => &listed.name,
+            };
+            let (full, written) = (full_name(name), copy_of(name));
+            let is_created = is_predictable && !name.table.starts_with("highwater_");
+            let copy = written.clone().or_else(|| is_created.then(|| qualified(&names.of(name))));
+            let found = copy.map(|copy| existing.get(&folded(&copy)));
+            let state = states.iter().find(|state| state["source"] == *full);
+            // A partition has a state of its own, even if it shares its root's copy.
+            let own = states.iter().find(|state| state["source"] == *full_name(&listed.name));
+            let defect = state.into_iter().chain(own).find_map(|state| state["defect"].as_str());
+            let defect = defect.map(str::to_owned);
+            let is_written = copies_of(name).next().is_some()
+                || state.is_some_and(|it| it["is_written"] == true);
+            let mut is_missing = found == Some(None);
+            if let Some(copy) = found.flatten().filter(|_| is_written && defect.is_none()) {
+                let marker = marker_of(&states, &full, copy);
+                is_missing = is_replaced(target, copy, marker).await?
+                    || checks_rows
+                        && has_rows(target, copy, false).await == Some(false)
+                        && has_rows(source, &listed.name, true).await == Some(true);
+            }
+            let presence = if is_missing { Presence::Missing } else { Presence::Present };
+            expected.push(Expected { table, presence, is_written, defect });
+        }
+        Ok(expected)
+    }
+}
+
+#[async_trait(?Send)]
+impl TargetCheck for Copies<'_> {
+    async fn check(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+        source: Option<&mut Database>,
+        offset: Option<u64>,
+    ) -> Result<TargetState, CommandError> {
+        let sink = names.sink;
+        let mut target = self.target.connect(api.operator(), STATEMENT_TIMEOUT).await?;
+        refuse_resumption(&mut target, sink).await?;
+        let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
+        stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
+        let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());
+        let may_refill = has_snapshot_rows(self.source_config) && !self.has_refilled;
+        let is_lost = checkpoint.is_none() && offset.is_some_and(|it| it > 0);
+        if checkpoint < offset.filter(|it| *it > 0) && !(is_lost && may_refill) {
+            let since = *self.lost_since.get_or_insert_with(Instant::now);
+            if stored.is_empty() && since.elapsed() > CLAIM_TIMEOUT {
+                let what = format!("the target has no checkpoint of connector {sink} in {OFFSETS}");
+                return Err(incomplete(
+                    &what,
+                    format!("check the target with highwater connector show {sink}"),
+                ));
+            }
+            return Ok(TargetState::Behind);
+        }
+        // The sink stores the rows that violate a unique index under names that begin with `!`.
+        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table"]).await?;
+        if own.iter().any(
+            |row| matches!(&row[..], [name, source] if name.starts_with('!') && source.is_empty()),
+        ) {
+            if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
+                return Ok(TargetState::Behind);
+            }
+            return Err(rows_waiting(api, sink).await?);
+        }
+        let tables = match source {
+            Some(source) => self.expected(api, names, source, &mut target).await?,
+            None => written_tables(api, names, &mut target).await?,
+        };
+        self.refill(api, names, tables, is_lost).await
+    }
+}
+
+/// Lists the tables that the target database should have, without querying the source database.
+/// Uses the table schemas that the source connector has published.
+///
+/// A table is marked as missing only if the sink wrote it earlier and it no longer exists.
+async fn written_tables(
+    api: &dyn Server,
+    Connectors { source, sink, .. }: Connectors<'_>,
+    target: &mut Database,
+) -> Result<Vec<Expected>, CommandError> {
+    let rows = own_rows(target, sink, [TABLES, "source_table, source_name, target_table"]).await?;
+    let states = rows.iter().filter(|row| row.first().is_some_and(String::is_empty));
+    let states: Vec<Value> =
+        states.filter_map(|row| serde_json::from_str(row.get(1)?).ok()).collect();
+    let existing = target.tables().await?;
+    let default_schema = match target.engine {
+        Engine::Postgres => target.value("SELECT current_schema()").await?,
+        Engine::MySql => target.name.clone(),
+    };
+    let find = |copy: &String| {
+        let alike = existing.iter().map(|table| &table.name).filter(|name| is_named(name, copy));
+        alike.max_by_key(|name| {
+            let is_exact = *copy == qualified_name(&name.schema, &name.table);
+            (is_exact, name.schema == default_schema, *copy == name_part(&name.table))
+        })
+    };
+    let mut expected = Vec::new();
+    for table in described_tables(api, source).await? {
+        // The sink puts the database's name before the connector's name of a table.
+        let is_own = |full: &str| full == table || full.ends_with(&format!(".{table}"));
+        let written = rows.iter().find_map(|row| match &row[..] {
+            [full, _, copy] if is_own(full) && (!is_set_aside(copy) || is_set_aside(&table)) => {
+                Some((full, find(copy)))
+            }
+            _ => None,
+        });
+        // A copy that exists only under a placeholder name counts as missing.
+        let is_written = rows.iter().any(|row| row.first().is_some_and(|full| is_own(full)));
+        let mut presence = Presence::Present;
+        if let Some((full, Some(copy))) = written {
+            if is_replaced(target, copy, marker_of(&states, full, copy)).await? {
+                presence = Presence::Missing;
+            } else if has_rows(target, copy, false).await == Some(false) {
+                presence = Presence::Empty;
+            }
+        } else if is_written {
+            presence = Presence::Missing;
+        }
+        let state = states.iter().find(|state| state["source"].as_str().is_some_and(is_own));
+        let defect = state.and_then(|state| state["defect"].as_str()).map(str::to_owned);
+        expected.push(Expected { table, presence, is_written, defect });
+    }
+    Ok(expected)
+}
+
+/// Returns the sink's identification of the target table `copy` of the table `source`, or null.
+/// `states` are the sink's JSON rows of `highwater_tables`.
+fn marker_of<'a>(states: &'a [Value], source: &str, copy: &TableName) -> &'a Value {
+    let is_mapping = |stored: &&Value| {
+        stored["origin"][1] == source
+            && stored["is_dropped"] == false
+            && stored["table"]["table"] == *copy.table
+    };
+    states.iter().find(is_mapping).map_or(&Value::Null, |mapping| &mapping["marker"])
+}
+
+/// Returns true if `stored` is the name of `table`, with or without its schema, ignoring case.
+/// `stored` comes from the sink's list of target tables.
+fn is_named(table: &TableName, stored: &str) -> bool {
+    stored.eq_ignore_ascii_case(&qualified_name(&table.schema, &table.table))
+        || stored.eq_ignore_ascii_case(&name_part(&table.table))
+}
+
+/// Removes from `tables` those that a sink has written.
+pub(super) async fn remove_written(
+    target: &mut Database,
+    sink: &str,
+    tables: &mut Vec<&TableName>,
+) -> Result<(), CommandError> {
+    let written = own_rows(target, sink, [TABLES, "target_table"]).await?;
+    tables.retain(|table| !written.iter().flatten().any(|stored| is_named(table, stored)));
+    Ok(())
+}
+
+/// Reads `columns` from this sink's rows in one of its bookkeeping tables in the target. Returns no
+/// rows if the table does not exist.
+async fn own_rows(
+    target: &mut Database,
+    sink: &str,
+    [table, columns]: [&str; 2],
+) -> Result<Vec<Vec<String>>, CommandError> {
+    let engine = target.engine;
+    if engine == Engine::Postgres
+        && target.value(&format!("SELECT to_regclass('{table}')")).await?.is_empty()
+    {
+        return Ok(Vec::new());
+    }
+    let sql = format!("SELECT {columns} FROM {table} WHERE connector = {}", engine.literal(sink));
+    match target.rows(&sql).await {
+        Err(error) if error.cause == Cause::NotFound => Ok(Vec::new()),
+        rows => Ok(rows?),
+    }
+}
+
+/// Returns the error for rows that a unique index of the target keeps rejecting.
+async fn rows_waiting(api: &dyn Server, sink: &str) -> Result<CommandError, CommandError> {
+    let status = api.get(&path(sink, "/status")).await?;
+    let warning = plain(&status["tasks"][0]["highwater"]["facts"]["warnings"]);
+    let what = format!(
+        "the target lacks rows of the source: {}",
+        warning.split(", and wait").next().unwrap_or_default()
+    );
+    let remedy =
+        format!("drop the index in the target, or correct the rows in the source; then {RETRY}");
+    Ok(incomplete(&what, remedy))
+}

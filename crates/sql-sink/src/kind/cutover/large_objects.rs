@@ -1,0 +1,114 @@
+//! Copies PostgreSQL large objects from the source database to the target database, preserving
+//! their OIDs.
+
+use highwater_control::error::CommandError;
+use highwater_control::kind::refused;
+use highwater_control::text::hex;
+use highwater_database::WritableSession;
+use highwater_verify::{
+    Database, Engine, LargeObject, LargeObjectPage, LargeObjectSelection, TableName,
+};
+use sha2::{Digest as _, Sha256};
+
+/// The number of bytes that one statement reads from a large object.
+const PART_BYTES: usize = 1 << 20;
+
+/// The length of SQL text at which the collected statements are sent to the target.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// The result of copying large objects to the target database.
+pub(super) struct Copied {
+    /// The number of large objects that were written to the target database.
+    pub(super) written: u64,
+    /// A hash of the source's large objects at the time when they were compared with the target's.
+    pub(super) fingerprint: String,
+}
+
+/// A running hash of the OIDs and contents of PostgreSQL large objects.
+struct Fingerprint(Sha256);
+
+impl Fingerprint {
+    fn new() -> Self {
+        Self(Sha256::new())
+    }
+
+    fn add(&mut self, objects: &[LargeObject]) {
+        for LargeObject { oid, digest, .. } in objects {
+            self.0.update(format!("{oid}:{digest},").as_bytes());
+        }
+    }
+
+    fn text(self) -> String {
+        hex(&self.0.finalize())
+    }
+}
+
+/// Returns a hash of all large objects of a database.
+pub(super) async fn fingerprint(source: &mut Database) -> Result<String, CommandError> {
+    let (mut hash, mut page) = (Fingerprint::new(), source.large_objects(None).await?);
+    while let Some(last) = page.last() {
+        hash.add(&page);
+        page = source.large_objects(Some(last)).await?;
+    }
+    Ok(hash.text())
+}
+
+/// Copies the selected large objects that are missing or different in the target database. Calling
+/// it again repairs an interrupted copy.
+///
+/// Fails if `may_replace` is false and the target has a large object with the same OID but
+/// different contents.
+pub(super) async fn copy(
+    source: &mut Database,
+    target: &mut Database,
+    writer: &mut WritableSession,
+    selection: &LargeObjectSelection,
+    may_replace: bool,
+) -> Result<Copied, CommandError> {
+    let (mut hash, mut written, mut previous) = (Fingerprint::new(), 0, None);
+    while let Some(page) = LargeObjectPage::read(source, target, previous.as_ref()).await? {
+        hash.add(&page.source);
+        let mut batch = String::new();
+        for LargeObject { oid, size, .. } in page.differing(selection) {
+            if page.target.iter().any(|object| object.oid == *oid) {
+                if !may_replace {
+                    return Err(refused(
+                        &format!(
+                            "the target has another large object {oid}, which may belong to an application, or to another pipeline or table"
+                        ),
+                        format!("if it is not needed, run SELECT lo_unlink({oid}) in the target"),
+                    ));
+                }
+                batch += &format!("SELECT lo_unlink('{oid}');");
+            }
+            batch += &format!("SELECT lo_create('{oid}');");
+            for start in (0..*size).step_by(PART_BYTES) {
+                let sql = format!("SELECT encode(lo_get('{oid}', {start}, {PART_BYTES}), 'hex')");
+                let digits = source.engine.literal(&source.value(&sql).await?);
+                batch += &format!("SELECT lo_put('{oid}', {start}, decode({digits}, 'hex'));");
+                if batch.len() >= BATCH_BYTES {
+                    writer.rows(&std::mem::take(&mut batch)).await?;
+                }
+            }
+            written += 1;
+        }
+        writer.rows(&batch).await?;
+        previous = Some(page);
+    }
+    Ok(Copied { written, fingerprint: hash.text() })
+}
+
+/// Returns true if one of `tables` has a column that can refer to a large object.
+pub(super) async fn are_used_by(
+    database: &mut Database,
+    tables: &[TableName],
+) -> Result<bool, CommandError> {
+    if database.engine != Engine::Postgres {
+        return Ok(false);
+    }
+    let sql = "SELECT DISTINCT nspname, relname FROM pg_attribute JOIN pg_class c ON c.oid = attrelid \
+               JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_type t ON t.oid = atttypid \
+               WHERE attnum > 0 AND 'oid'::regtype::oid IN (t.oid, typbasetype, typelem)";
+    let users = database.rows(sql).await?;
+    Ok(tables.iter().any(|name| users.contains(&vec![name.schema.clone(), name.table.clone()])))
+}

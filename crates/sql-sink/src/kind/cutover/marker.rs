@@ -1,0 +1,97 @@
+//! Stores the progress of a cut-over in the target database, as one row of the sink's bookkeeping
+//! table `highwater_tables`.
+
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Marker, Phase, refused};
+use highwater_verify::{Cause, Database, Engine};
+
+/// The `target_table` value, as a SQL literal, of the row in `highwater_tables` that stores the
+/// cut-over's progress. The sink reads the phase there, and refuses to write to a live target.
+const ROW: &str = "'=cutover'";
+
+/// Reads the stored cut-over state of every pipeline that writes to the `target` database.
+pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Marker>, CommandError> {
+    if target.engine == Engine::Postgres
+        && target.value("SELECT to_regclass('highwater_tables')").await?.is_empty()
+    {
+        return Ok(Vec::new());
+    }
+    let sql = format!("SELECT source_name FROM highwater_tables WHERE target_table = {ROW}");
+    let rows = match target.rows(&sql).await {
+        Err(error) if error.cause == Cause::NotFound => Vec::new(),
+        rows => rows?,
+    };
+    Ok(rows.iter().flatten().filter_map(|json| serde_json::from_str(json).ok()).collect())
+}
+
+pub(super) async fn store(marker: &Marker, target: &Endpoint) -> Result<(), CommandError> {
+    let engine = target.engine;
+    let json = engine.literal(&serde_json::to_string(marker).unwrap_or_default());
+    let otherwise = match engine {
+        Engine::Postgres => "ON CONFLICT (target_table, connector) DO UPDATE SET",
+        Engine::MySql => "ON DUPLICATE KEY UPDATE",
+    };
+    let sql = format!(
+        "INSERT INTO highwater_tables (connector, target_table, source_name, source_table) \
+             VALUES ({}, {ROW}, {json}, '') {otherwise} source_name = {json}",
+        engine.literal(&marker.sink)
+    );
+    target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
+    Ok(())
+}
+
+/// Deletes the stored cut-over state of `sink` from the target database, if there is any.
+pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CommandError> {
+    let mut reader = Database::connect(target.address(), "target", STATEMENT_TIMEOUT).await?;
+    if read_all(&mut reader).await?.iter().any(|marker| marker.sink == sink) {
+        let sql = deletion(target.engine, sink);
+        target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
+    }
+    Ok(())
+}
+
+/// Fails if a cut-over has stopped `sink`. Such a sink must not be resumed, because applications
+/// may already be writing to the target database.
+pub(crate) async fn refuse_resumption(
+    target: &mut Database,
+    sink: &str,
+) -> Result<(), CommandError> {
+    let is_final = |marker: &Marker| marker.sink == sink && marker.is_final();
+    if !read_all(target).await?.iter().any(is_final) {
+        return Ok(());
+    }
+    Err(refused(
+        &format!(
+            "a cut-over has stopped connector {sink}, so applications may be using the target"
+        ),
+        format!(
+            "to remove the pipeline, run highwater cutover with --finish; to let the source overwrite the \
+             target again, run this SQL in the target, and then this command again\n    {};",
+            deletion(target.engine, sink)
+        ),
+    ))
+}
+
+/// Returns the SQL statement that deletes a sink's marker.
+fn deletion(engine: Engine, sink: &str) -> String {
+    let sink = engine.literal(sink);
+    format!("DELETE FROM highwater_tables WHERE target_table = {ROW} AND connector = {sink}")
+}
+
+/// Returns true if a cut-over from the database `source` has released `target` to applications. If
+/// `sink` is given, only a cut-over of that connector counts.
+pub(crate) async fn is_released(target: &mut Database, source: &str, sink: Option<&str>) -> bool {
+    let is_wanted = |marker: &Marker| {
+        marker.phase > Phase::Verified
+            && marker.database == source
+            && sink.is_none_or(|sink| marker.sink == sink)
+    };
+    read_all(target).await.is_ok_and(|markers| markers.iter().any(is_wanted))
+}
+
+/// Removes the record of an earlier pipeline's cut-over, before a new sink takes that pipeline's name.
+pub(crate) async fn forget(target: &Endpoint, sink: &str) {
+    // If a record remains, the sink stops with an error that says how to delete it.
+    let _ = remove(target, sink).await;
+}

@@ -1,0 +1,166 @@
+//! The access of `highwater cutover` to its two databases.
+//!
+//! `steps` and `large_objects` prepare the target, `marker` stores the progress in it, and
+//! `privileges` builds the SQL for administrators.
+
+mod large_objects;
+pub(super) mod marker;
+mod privileges;
+mod steps;
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_control::connector::Pipeline;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{
+    Comparison, CutoverLog, CutoverTarget, Marker, Rejected, TargetCheck,
+};
+use highwater_verify::{CopyOptions, CounterGap, Database, Engine, Listed, counter_gaps};
+use serde_json::Value;
+
+use super::config::{configure_comparison, sink_settings};
+use super::copies::Copies;
+use super::schema::Schema;
+use super::verifier::compare_scope;
+use crate::schema::Stage;
+
+/// The kinds of object without which the applications' writes would have other effects.
+const ESSENTIAL: [&str; 5] = ["trigger ", "foreign key ", "rule ", "policy ", "row security "];
+
+/// Returns true if `object`, a kind followed by a name, must exist before applications use the target.
+fn is_essential(object: &str) -> bool {
+    ESSENTIAL.iter().any(|kind| object.starts_with(kind))
+}
+
+pub(super) struct SqlCutover<'a> {
+    pub(super) source: Endpoint,
+    pub(super) target: Endpoint,
+    pub(super) log: &'a CutoverLog<'a>,
+    /// The limit on each statement.
+    pub(super) timeout: Duration,
+}
+
+impl SqlCutover<'_> {
+    async fn connect_source(&mut self) -> Result<Database, CommandError> {
+        self.source.connect(self.log.operator, self.timeout).await
+    }
+
+    async fn connect_target(&mut self) -> Result<Database, CommandError> {
+        self.target.connect(self.log.operator, self.timeout).await
+    }
+}
+
+#[async_trait(?Send)]
+impl CutoverTarget for SqlCutover<'_> {
+    fn url(&self) -> String {
+        self.target.url(true)
+    }
+
+    fn database(&self) -> &str {
+        self.target.part("dbname")
+    }
+
+    fn adopt(&mut self, sink: &Value) {
+        if let Some(stored) = sink_settings(sink) {
+            self.target.keep_schema_of(stored, self.log.operator);
+        }
+    }
+
+    async fn markers(&mut self) -> Result<Vec<Marker>, CommandError> {
+        marker::read_all(&mut self.connect_target().await?).await
+    }
+
+    async fn store(&self, marker: &Marker) -> Result<(), CommandError> {
+        marker::store(marker, &self.target).await
+    }
+
+    async fn remove_marker(&self, sink: &str) -> Result<(), CommandError> {
+        marker::remove(&self.target, sink).await
+    }
+
+    async fn reach_source(&mut self) -> Result<Option<Endpoint>, CommandError> {
+        self.connect_source().await?;
+        Ok(Some(self.source.clone()))
+    }
+
+    async fn source_tables(&mut self) -> Result<Vec<Listed>, CommandError> {
+        Ok(self.connect_source().await?.tables().await?)
+    }
+
+    fn copies<'a>(&'a mut self, pipeline: &'a Pipeline) -> Box<dyn TargetCheck + 'a> {
+        Box::new(Copies::new(&mut self.target, &pipeline.source.config, &pipeline.sink.config))
+    }
+
+    async fn create_definitions(
+        &self,
+        pipeline: &Pipeline,
+        is_sink_stopped: bool,
+    ) -> Result<Vec<Rejected>, CommandError> {
+        let configs = [&pipeline.source.config, &pipeline.sink.config];
+        let Some(schema) = Schema::of([&self.source, &self.target], configs) else {
+            return Ok(Vec::new());
+        };
+        let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
+        let names = schema.finish(self.log.operator, stage).await?;
+        Ok(names.iter().map(|name| Rejected::new(name.clone(), is_essential(name))).collect())
+    }
+
+    async fn complete(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &mut CopyOptions,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        configure_comparison(&pipeline.sink, options);
+        let captured = self.captured(pipeline, all, options).await?;
+        self.run_steps(&captured, options, marker).await
+    }
+
+    async fn compare(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &CopyOptions,
+    ) -> Result<Comparison, CommandError> {
+        let captured = self.captured(pipeline, all, options).await?;
+        let addresses = [self.source.address(), self.target.address()];
+        compare_scope(addresses, captured.scope(), options, self.log.operator).await
+    }
+
+    async fn has_sequence_moved(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &CopyOptions,
+    ) -> Result<bool, CommandError> {
+        let captured = self.captured(pipeline, all, options).await?;
+        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let gaps = counter_gaps(&mut source, &mut target, captured.scope()).await?;
+        Ok(gaps.iter().any(|gap| matches!(gap, CounterGap::Behind { .. })))
+    }
+
+    async fn large_objects(&mut self) -> Result<String, CommandError> {
+        large_objects::fingerprint(&mut self.connect_source().await?).await
+    }
+
+    async fn warn_of_hidden_definitions(
+        &mut self,
+        pipeline: &Pipeline,
+    ) -> Result<(), CommandError> {
+        self.warn_of_hidden_triggers(pipeline).await
+    }
+
+    async fn grants(&mut self) -> Result<Vec<String>, CommandError> {
+        match self.target.engine {
+            Engine::MySql => self.mysql_grants().await,
+            Engine::Postgres => Ok(Vec::new()),
+        }
+    }
+
+    async fn read_only_sql(&mut self, pipeline: &Pipeline) -> Result<Vec<String>, CommandError> {
+        self.freezing_sql(pipeline).await
+    }
+}

@@ -1,0 +1,259 @@
+//! The cut-over steps that run after the target database has caught up and before the sink is
+//! stopped. Each step is safe to repeat.
+
+use std::collections::BTreeSet;
+
+use highwater_control::connector::Pipeline;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::{CUTOVER_REFUSED, Marker, refused};
+use highwater_control::remedy::RETRY;
+use highwater_control::selection::selected;
+use highwater_control::text::{indented, printable};
+use highwater_database::WritableSession;
+use highwater_verify::{
+    Cause, CopyOptions, CounterGap, Database, Engine, Listed, Scope, TableName, TargetNames,
+    counter_gaps,
+};
+
+use super::privileges::grantee;
+use super::{SqlCutover, large_objects};
+use crate::kind::verifier::sinks_of;
+
+/// Maximum number of table names listed in one warning.
+const NAMED_TABLES: usize = 10;
+
+/// The connections to the source and target databases that the cut-over steps use.
+struct Sessions {
+    source: Database,
+    target: Database,
+    writer: WritableSession,
+}
+
+/// The tables of a pipeline.
+pub(super) struct Captured<'a> {
+    tables: Vec<Listed>,
+    names: TargetNames,
+    /// The source's other tables.
+    left_out: Vec<&'a TableName>,
+}
+
+impl Captured<'_> {
+    pub(super) fn scope(&self) -> Scope<'_> {
+        Scope { tables: &self.tables, names: &self.names, is_whole: self.left_out.is_empty() }
+    }
+}
+
+impl SqlCutover<'_> {
+    /// Lists the captured ones of `all` tables, and names their copies.
+    pub(super) async fn captured<'t>(
+        &mut self,
+        pipeline: &Pipeline,
+        all: &'t [Listed],
+        options: &CopyOptions,
+    ) -> Result<Captured<'t>, CommandError> {
+        let source = self.connect_source().await?;
+        let tables = selected(&pipeline.source.config, all)?;
+        let format = options.base.table_format.as_deref();
+        let names = self.connect_target().await?.target_names(&source, format).await?;
+        let own = all.iter().map(|table| &table.name);
+        let left_out = own
+            .filter(|name| source.engine == Engine::Postgres || name.schema == source.name)
+            .filter(|name| !tables.iter().any(|table| table.name == **name))
+            .collect();
+        Ok(Captured { tables, names, left_out })
+    }
+
+    pub(super) async fn run_steps(
+        &mut self,
+        captured: &Captured<'_>,
+        options: &CopyOptions,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        let Captured { tables, names, left_out } = captured;
+        let mut sessions = Sessions {
+            source: self.connect_source().await?,
+            target: self.connect_target().await?,
+            writer: self.target.connect_writable(self.timeout).await?,
+        };
+        if !left_out.is_empty() {
+            self.log.warn(&format!("the pipeline does not copy {}", listed(left_out)));
+        }
+        let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
+        let wanted: BTreeSet<_> = lineages.map(|name| names.of(name)).collect();
+        let existing = sessions.target.tables().await?.into_iter().map(|table| table.name);
+        let (copies, others): (Vec<_>, Vec<_>) = existing.partition(|name| wanted.contains(name));
+        let sinks = sinks_of(&mut sessions.target).await;
+        let owns_target = sinks.iter().all(|sink| *sink == marker.sink)
+            && !large_objects::are_used_by(&mut sessions.target, &others).await?;
+
+        self.set_counters(&mut sessions, captured.scope()).await?;
+        self.copy_large_objects(&mut sessions, captured.scope(), options, marker, owns_target)
+            .await?;
+        self.check_foreign_keys(&mut sessions.target, &copies, marker.is_final()).await?;
+        self.refresh_statistics(&mut sessions.writer, &copies).await
+    }
+
+    async fn set_counters(
+        &self,
+        sessions: &mut Sessions,
+        scope: Scope<'_>,
+    ) -> Result<(), CommandError> {
+        let Sessions { source, target, writer } = sessions;
+        let (mut count, mut source_grants, mut target_grants) = (0, Vec::new(), Vec::new());
+        let reading =
+            if source.engine == Engine::Postgres { "SELECT ON SEQUENCE" } else { "SELECT ON" };
+        let writing = match target.engine {
+            Engine::Postgres => "SELECT, UPDATE ON SEQUENCE",
+            Engine::MySql => "SELECT, INSERT, ALTER ON",
+        };
+        for gap in counter_gaps(source, target, scope).await? {
+            match gap {
+                CounterGap::Behind { object, statement, .. } => match writer.rows(&statement).await
+                {
+                    Err(error) if error.cause == Cause::Denied => target_grants.push(object),
+                    set => count += set.map(|_| 1)?,
+                },
+                CounterGap::Unreadable { role: "source", object } => source_grants.push(object),
+                CounterGap::Unreadable { object, .. } => target_grants.push(object),
+                // The verification has a note about it.
+                CounterGap::Missing { .. } => {}
+            }
+        }
+        let mut remedy = String::new();
+        for (role, database, privileges, objects) in
+            [("source", source, reading, source_grants), ("target", target, writing, target_grants)]
+        {
+            if !objects.is_empty() {
+                let user = grantee(database).await?;
+                let grant = |object| format!("GRANT {privileges} {object} TO {user};");
+                let grants: Vec<_> = objects.iter().map(grant).collect();
+                remedy += &format!("\n    -- in the {role}\n{}", indented(&grants));
+            }
+        }
+        if !remedy.is_empty() {
+            let what = "the user may not read or set some sequences";
+            return Err(CommandError::new(Exit::Denied, CUTOVER_REFUSED, what)
+                .remedy(format!("run this SQL as an administrator, then {RETRY}{remedy}")));
+        }
+        self.log.say("sequences", &format!("{count} set"));
+        Ok(())
+    }
+
+    async fn copy_large_objects(
+        &self,
+        Sessions { source, target, writer }: &mut Sessions,
+        scope: Scope<'_>,
+        options: &CopyOptions,
+        marker: &mut Marker,
+        mut may_replace: bool,
+    ) -> Result<(), CommandError> {
+        if source.engine != Engine::Postgres || target.engine != Engine::Postgres {
+            return Ok(());
+        }
+        if marker.is_final() {
+            let copied = marker.large_objects.as_ref();
+            if copied == Some(&large_objects::fingerprint(source).await?) {
+                self.log.say("large objects", "unchanged in the source");
+                return Ok(());
+            }
+            // Any object that differs may be one that an application has written.
+            may_replace &= copied == Some(&large_objects::fingerprint(target).await?);
+        }
+        let is_hidden = |table: &TableName, column: &str| options.ignores(table, column);
+        let selection = source.select_large_objects(scope, is_hidden).await?;
+        let total = selection.count;
+        if total == 0 && !scope.is_whole {
+            return Ok(());
+        }
+        let copied = match large_objects::copy(source, target, writer, &selection, may_replace)
+            .await
+        {
+            Err(error) if error.exit == Exit::Denied => {
+                return Err(error.remedy(format!(
+                    "use the owner of the large objects in the URLs, or GRANT SELECT ON LARGE OBJECT for each; then {RETRY}"
+                )));
+            }
+            copied => copied?,
+        };
+        marker.large_objects = Some(copied.fingerprint);
+        self.log.say("large objects", &format!("{} of {total} copied", copied.written));
+        Ok(())
+    }
+
+    /// Searches the target database for rows that violate a foreign key. Such rows can exist
+    /// because the sink may write with foreign key checks disabled.
+    async fn check_foreign_keys(
+        &mut self,
+        target: &mut Database,
+        copies: &[TableName],
+        is_live: bool,
+    ) -> Result<(), CommandError> {
+        let (keys, mut names, mut queries) =
+            (target.foreign_keys(copies).await?, Vec::new(), Vec::new());
+        for key in &keys {
+            if target.rows(&format!("{} LIMIT 1", key.violations)).await?.is_empty() {
+                continue;
+            }
+            let name = format!("{} of {}", key.name, key.table);
+            if key.is_validated {
+                names.push(name);
+                queries.push(format!("{};", key.violations));
+            } else {
+                self.log.warn(&format!("rows violate the foreign key {name}, which is NOT VALID"));
+            }
+        }
+        if !names.is_empty() {
+            let repair = if is_live {
+                "Correct them there"
+            } else {
+                "Correct them in the source, or copy both tables again with highwater snapshot if the source is right"
+            };
+            return Err(refused(
+                &format!("rows of the target violate the foreign key {}", names.join(", and ")),
+                format!(
+                    "these queries list the rows in the target. {repair}; then {RETRY}\n{}",
+                    indented(&queries)
+                ),
+            ));
+        }
+        self.log.say("foreign keys", &format!("{} checked", keys.len()));
+        Ok(())
+    }
+
+    async fn refresh_statistics(
+        &mut self,
+        writer: &mut WritableSession,
+        copies: &[TableName],
+    ) -> Result<(), CommandError> {
+        let (engine, mut skipped) = (self.target.engine, Vec::new());
+        for table in copies {
+            let name = table.quoted(engine);
+            let sql = match engine {
+                // PostgreSQL only warns if the user may not analyze the table.
+                Engine::Postgres => format!(
+                    "ANALYZE {name}; SELECT 'error' FROM pg_class, pg_database WHERE pg_class.oid = {}::regclass \
+                     AND datname = current_database() AND NOT pg_has_role(relowner, 'USAGE') AND NOT pg_has_role(datdba, 'USAGE')",
+                    engine.literal(&name)
+                ),
+                Engine::MySql => format!("ANALYZE TABLE {name}"),
+            };
+            let rows = writer.rows(&sql).await?;
+            if rows.iter().flatten().any(|field| field.eq_ignore_ascii_case("error")) {
+                skipped.push(table);
+            }
+        }
+        if !skipped.is_empty() {
+            self.log.warn(&format!("the owner must run ANALYZE on {}", listed(&skipped)));
+        }
+        self.log.say("statistics", &format!("{} tables analyzed", copies.len() - skipped.len()));
+        Ok(())
+    }
+}
+
+/// Joins the first few table names with commas, followed by a count of the remaining tables.
+fn listed(tables: &[&TableName]) -> String {
+    let mut names: Vec<_> = tables.iter().take(NAMED_TABLES).map(ToString::to_string).collect();
+    let others = tables.len() - names.len();
+    names.extend((others > 0).then(|| format!("and {others} more tables")));
+    printable(names.join(", ").as_bytes())
+}

@@ -1,0 +1,133 @@
+//! Chooses the connector settings that apply the source database's schema changes to the target
+//! database.
+
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_control::connector::is_set;
+use highwater_control::error::CommandError;
+use highwater_control::server::Server;
+use highwater_control::text::{items, plain, segment};
+use http::Method;
+use serde_json::{Value, json};
+
+/// The sink setting that controls how schema changes are applied to the target's tables.
+pub(super) const KEY: &str = "schema.evolution";
+
+/// The `schema.evolution` value that makes the sink apply schema changes. In this mode the sink
+/// identifies tables and columns by ID instead of by name.
+pub(super) const FOLLOW: &str = "follow";
+
+/// Returns true if a sink's configuration applies schema changes.
+pub(super) fn follows(sink: &Value) -> bool {
+    is_set(sink, KEY, FOLLOW)
+}
+
+/// The stored and the requested connector configurations of a replication pipeline.
+pub(super) struct Configs<'a> {
+    pub(super) source: &'a Value,
+    pub(super) sink: &'a Value,
+    pub(super) is_source_new: bool,
+    pub(super) is_sink_new: bool,
+    /// Whether the user set the source connector's [`FOLLOW_IDS_KEY`] setting on the command line.
+    pub(super) is_source_setting_given: bool,
+}
+
+/// Whether the server supports `schema.evolution=follow` for the sink, and `FOLLOW_IDS_KEY` for the
+/// source. Release 0.2.0 supports neither.
+#[derive(Clone, Copy, Default)]
+struct Support {
+    sink: bool,
+    source: bool,
+}
+
+/// The schema evolution settings that `highwater replicate` adds to the source and sink connectors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Evolution {
+    /// Whether to set `schema.evolution=follow` on the sink.
+    pub(super) sets_sink: bool,
+    /// The value to set for the source connector's [`FOLLOW_IDS_KEY`] setting, if any.
+    pub(super) consumers_follow_ids: Option<bool>,
+}
+
+impl Evolution {
+    pub(super) async fn choose(
+        api: &dyn Server,
+        configs: &Configs<'_>,
+    ) -> Result<Self, CommandError> {
+        let mut support = Support::default();
+        if configs.is_sink_new {
+            support.sink = accepts_follow(api).await?;
+        }
+        if configs.is_source_new {
+            let class = segment(&plain(&configs.source["connector.class"]));
+            let keys = api.get(&format!("/connector-plugins/{class}/config")).await?;
+            support.source = items(&keys).iter().any(|key| key["name"] == FOLLOW_IDS_KEY);
+        }
+        Self::decide(configs, support)
+    }
+
+    fn decide(configs: &Configs<'_>, support: Support) -> Result<Self, CommandError> {
+        let sets_sink = configs.is_sink_new && support.sink && configs.sink[KEY].is_null();
+        let sink_follows = sets_sink || follows(configs.sink);
+        // A sink that knows only names needs the second read after a rename.
+        let omits_second_read = is_set(configs.source, FOLLOW_IDS_KEY, "true");
+        let consumers_follow_ids = match configs.is_source_setting_given {
+            true if omits_second_read && !sink_follows => {
+                let what = format!("{FOLLOW_IDS_KEY}=true needs a sink with {KEY}={FOLLOW}");
+                return Err(
+                    CommandError::usage(what).remedy(format!("add --sink-set {KEY}={FOLLOW}"))
+                );
+            }
+            true => None,
+            false if !sink_follows => omits_second_read.then_some(false),
+            // An existing source may have other consumers.
+            false => (configs.is_source_new && support.source).then_some(true),
+        };
+        Ok(Self { sets_sink, consumers_follow_ids })
+    }
+}
+
+async fn accepts_follow(api: &dyn Server) -> Result<bool, CommandError> {
+    let config = json!({ "connector.class": "SqlSink", KEY: FOLLOW });
+    let verdict =
+        api.call(Method::PUT, "/connector-plugins/SqlSink/config/validate", Some(&config)).await?;
+    let mut values = items(&verdict["configs"]).iter().map(|key| &key["value"]);
+    Ok(values.any(|value| value["name"] == KEY && items(&value["errors"]).is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_connectors_get_the_settings_and_they_stay_consistent() {
+        let (plain, follow, basic) = (json!({}), json!({ KEY: FOLLOW }), json!({ KEY: "basic" }));
+        let by_id = json!({ FOLLOW_IDS_KEY: "true" });
+        for (source, sink, [is_source_new, is_sink_new, is_supported], sets_sink, expected) in [
+            (&plain, &plain, [true, true, true], true, Some(true)),
+            (&plain, &plain, [true, true, false], false, None),
+            (&plain, &basic, [true, true, true], false, None),
+            (&plain, &plain, [false, false, true], false, None),
+            (&plain, &plain, [false, true, true], true, None),
+            (&plain, &plain, [true, false, true], false, None),
+            (&by_id, &follow, [false, false, true], false, None),
+            (&by_id, &basic, [false, false, true], false, Some(false)),
+        ] {
+            let mut configs = Configs {
+                source,
+                sink,
+                is_source_new,
+                is_sink_new,
+                is_source_setting_given: false,
+            };
+            let support = Support { sink: is_supported, source: is_supported };
+            let chosen = Evolution::decide(&configs, support).unwrap();
+            assert_eq!(
+                chosen,
+                Evolution { sets_sink, consumers_follow_ids: expected },
+                "{source} {sink}"
+            );
+            configs.is_source_setting_given = true;
+            assert_eq!(Evolution::decide(&configs, support).is_err(), expected == Some(false));
+        }
+    }
+}

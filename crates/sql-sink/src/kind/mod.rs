@@ -1,0 +1,111 @@
+//! A PostgreSQL, MySQL or MariaDB database as the target of a pipeline.
+//!
+//! `replication` has the steps of `highwater replicate`. Before the start, `checks`, `obstacles` and
+//! `unlisted` reject an unsafe target, `evolution` chooses how migrations are applied, and `schema`
+//! creates types and indexes. After it, `copies` checks the tables. `verifier` and `cutover` serve
+//! their commands. `config` reads a stored sink's settings, and `description` reports them.
+
+mod checks;
+mod config;
+mod copies;
+mod cutover;
+mod description;
+mod evolution;
+mod hidden_triggers;
+mod obstacles;
+mod pg_dump;
+mod replaced;
+mod replication;
+mod schema;
+mod unlisted;
+mod verifier;
+
+use std::sync::Arc;
+
+use highwater_connector::{AllowedPaths, SinkConnector, name_parts};
+use highwater_control::endpoint::{Endpoint, unusable_login};
+use highwater_control::error::CommandError;
+use highwater_control::host::Host;
+use highwater_control::kind::{
+    DestinationRequest, Field, Form, Naming, Place, Settings, Target, TargetKind, Verifier, dotted,
+    literal_setting,
+};
+use highwater_control::login::Login;
+use highwater_control::operator::Operator;
+
+use self::replication::SqlTarget;
+use self::verifier::StoredVerifier;
+
+/// The kind of the SQL sink's targets. It gets every URL that no other kind claims, because a
+/// database's URL can also be a list of properties.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct SqlKind;
+
+impl TargetKind for SqlKind {
+    fn name(&self) -> &'static str {
+        "sql"
+    }
+
+    fn scheme(&self) -> &'static str {
+        ""
+    }
+
+    fn form(&self) -> Form {
+        let choice = Field::new(
+            "Another database",
+            "Tables in PostgreSQL, MySQL or MariaDB are created, filled and kept current.",
+        );
+        let url = Field::new(
+            "Target URL",
+            "The database must exist. Check logs in, and examines the user's privileges and the existing tables.",
+        );
+        let mut form = Form::new("database", choice)
+            .with_url(url, "postgres://USER:PASSWORD@HOST:5432/DATABASE");
+        form.secret = Some(Field::new("Target password", "Only if the URL has none."));
+        form.is_database = true;
+        form.passed = "The source passed the checks. The target accepted the login, and its user may write the tables.";
+        form
+    }
+
+    fn has_class(&self, class: &str) -> bool {
+        matches!(class.rsplit('.').next(), Some("SqlSinkConnector" | "JdbcSinkConnector"))
+    }
+
+    fn connector(&self, _host: &Host) -> Option<Arc<dyn SinkConnector>> {
+        None
+    }
+
+    fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>, CommandError> {
+        Ok(Box::new(SqlTarget::new(Endpoint::parse("target", url, operator)?)))
+    }
+
+    fn stored_verifier(
+        &self,
+        _sink: &str,
+        resolved: &Settings,
+        _host: &Host,
+    ) -> Result<Box<dyn Verifier>, CommandError> {
+        Ok(Box::new(StoredVerifier::new(resolved).map_err(unusable_login)?))
+    }
+
+    fn place(&self, shown: &Settings) -> Place {
+        let mut place = description::database(shown);
+        place.mode = literal_setting(shown, "write.mode");
+        place
+    }
+
+    fn copy_name(&self, naming: &Naming<'_>, table: &str, topic: &str) -> Option<String> {
+        let mut parts = name_parts(table);
+        let table = parts.pop()?;
+        description::copy_name(naming, parts.last()?, &table, topic).map(dotted)
+    }
+
+    fn admit(
+        &self,
+        request: &DestinationRequest,
+        allowed: &AllowedPaths,
+    ) -> Result<Login, CommandError> {
+        Login::target(request.url.trim(), &request.secret, allowed)
+    }
+}

@@ -1,0 +1,105 @@
+//! Runs PostgreSQL's `pg_dump` to read a source's schema.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::{CommandError, Exit, blocking};
+use highwater_control::remedy::RETRY;
+use highwater_control::text::printable;
+use highwater_database::Address;
+
+const FLAGS: [&str; 10] = [
+    "--schema-only",
+    "--no-owner",
+    "--no-privileges",
+    "--no-publications",
+    "--no-subscriptions",
+    "--no-security-labels",
+    "--no-tablespaces",
+    "--no-password",
+    "--encoding=UTF8",
+    "--lock-wait-timeout=60000",
+];
+
+/// The connection settings for running `pg_dump` on one database.
+pub(super) struct PgDump {
+    /// libpq's environment variables. An empty value removes the variable.
+    environment: Vec<(&'static str, String)>,
+}
+
+/// Lists the `pg_dump` executables to try. The one on the `PATH` comes first, followed by those of
+/// Debian and Red Hat packages, newest first.
+///
+/// Several are tried because `pg_dump` cannot dump a server that is newer than itself.
+fn programs() -> Vec<PathBuf> {
+    let folders = ["/usr/lib/postgresql", "/usr"]
+        .into_iter()
+        .filter_map(|parent| std::fs::read_dir(parent).ok());
+    let packaged = |entry: std::fs::DirEntry| {
+        let release: u32 = entry.file_name().to_str()?.trim_start_matches("pgsql-").parse().ok()?;
+        Some((release, entry.path().join("bin/pg_dump"))).filter(|(_, program)| program.exists())
+    };
+    let mut packaged: Vec<_> = folders.flatten().flatten().filter_map(packaged).collect();
+    packaged.sort();
+    ["pg_dump".into()]
+        .into_iter()
+        .chain(packaged.into_iter().rev().map(|(_, program)| program))
+        .collect()
+}
+
+impl PgDump {
+    pub(super) fn of(source: &Endpoint) -> Self {
+        let environment = match source.address() {
+            Address::Postgres(login) => login.libpq_environment(),
+            Address::MySql(..) => Vec::new(),
+        };
+        Self { environment }
+    }
+
+    /// Returns the schema as SQL, without the `excluded` tables, whose names must be quoted.
+    pub(super) async fn run(&self, excluded: Vec<String>) -> Result<String, CommandError> {
+        let environment = self.environment.clone();
+        let outcome = blocking(move || {
+            let mut cause = "it is not installed".to_owned();
+            for program in programs() {
+                let mut command = Command::new(program);
+                command
+                    .args(FLAGS)
+                    .args(excluded.iter().map(|name| format!("--exclude-table={name}")));
+                for (name, value) in &environment {
+                    // Before version 16, libpq ignores the variable, but rejects the parameter.
+                    if *name == "PGREQUIREAUTH" && !value.is_empty() {
+                        command.arg(format!("--dbname=require_auth={value}"));
+                    }
+                    if value.is_empty() {
+                        command.env_remove(name)
+                    } else {
+                        command.env(name, value)
+                    };
+                }
+                let Ok(done) = command.env("LC_MESSAGES", "C").stdin(Stdio::null()).output() else {
+                    continue;
+                };
+                if done.status.success() {
+                    return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
+                }
+                cause = String::from_utf8_lossy(&done.stderr)
+                    .split_whitespace()
+                    .collect::<Vec<_>>()
+                    .join(" ");
+                if !cause.contains("version mismatch") && !cause.contains("require_auth") {
+                    break;
+                }
+            }
+            Err(cause)
+        });
+        outcome.await?.map_err(|cause| {
+            let what = format!("--schema full needs pg_dump, which failed: {cause}");
+            CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", printable(what.as_bytes())).remedy(format!(
+                "put a pg_dump of the source's release or later on the PATH, and let the user read every selected \
+                 table; or use --schema tables; then {RETRY}"
+            ))
+        })
+    }
+}

@@ -1,0 +1,322 @@
+//! The steps of `highwater replicate` into a database.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::CommandError;
+use highwater_control::host::Permission;
+use highwater_control::kind::{
+    CutoverLog, CutoverTarget, Draft, SinkMatch, Target, TargetCheck, Verifier, VerifyOptions,
+    name_taken,
+};
+use highwater_control::operator::Operator;
+use highwater_control::server::Server;
+use highwater_control::server::configs::changed_keys;
+use highwater_control::text::{plain, shell_word};
+use serde_json::{Map, Value};
+
+use super::config::{
+    SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_place, sink_settings, table_format,
+};
+use super::copies::Copies;
+use super::cutover::SqlCutover;
+use super::cutover::marker::{self, refuse_resumption};
+use super::evolution::{self, Evolution};
+use super::schema::{self, Schema};
+use super::verifier::UrlVerifier;
+use super::{checks, unlisted};
+use crate::schema::Copier;
+
+pub(super) struct SqlTarget {
+    endpoint: Endpoint,
+    /// `None` until it is chosen. The sink's schema settings depend on the choice.
+    evolution: Option<Evolution>,
+    /// The settings that a new sink needs for this database. `None` unless it has been examined,
+    /// which shows that the operator can log in.
+    needed_settings: Option<Vec<(&'static str, &'static str)>>,
+    /// Whether the user may disable foreign key checks.
+    may_bypass_links: bool,
+    /// `None` if no definitions are copied, or if that is left to the sink.
+    schema: Option<Schema>,
+    copier: Option<Copier>,
+}
+
+impl SqlTarget {
+    pub(super) const fn new(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            evolution: None,
+            needed_settings: None,
+            may_bypass_links: false,
+            schema: None,
+            copier: None,
+        }
+    }
+
+    fn schema_of(&self, draft: &Draft, sink: &Value) -> Option<Schema> {
+        Schema::of([draft.source.as_ref()?, &self.endpoint], [&draft.source_config, sink])
+    }
+
+    fn config(&self, draft: &Draft) -> Result<Value, CommandError> {
+        let (name, stored) = (&draft.sink, draft.stored_sink.as_ref());
+        let keys = [
+            ("name", name.as_str()),
+            ("connector.class", "SqlSink"),
+            ("topics", &draft.trail),
+            (SINK_URL, &self.endpoint.url(false)),
+            ("connection.username", self.endpoint.part("user")),
+            (SINK_PASSWORD, self.endpoint.part("password")),
+        ];
+        let keys = keys.into_iter().filter(|(_, value)| !value.is_empty());
+        let mut config: Map<_, _> = stored.and_then(Value::as_object).cloned().unwrap_or_default();
+        config.extend(keys.map(|(key, value)| (key.to_owned(), value.into())));
+        if let Some(format) =
+            self.endpoint.table_format(draft.source.as_ref()).filter(|_| stored.is_none())
+        {
+            config.insert(TABLE_FORMATS[1].to_owned(), format.into());
+        }
+        let needed = self.needed_settings.iter().flatten();
+        config.extend(needed.map(|(key, value)| ((*key).to_owned(), (*value).into())));
+        if self.evolution.is_some_and(|evolution| evolution.sets_sink) {
+            config.insert(evolution::KEY.to_owned(), evolution::FOLLOW.into());
+        }
+        config.extend(draft.options.sink_settings.clone());
+        let mut config = Value::from(config);
+        if let Some(source) = draft.source.as_ref().filter(|_| self.evolution.is_some()) {
+            let request = schema::Request {
+                level: draft.options.schema,
+                is_sink_new: stored.is_none(),
+                may_bypass_links: self.may_bypass_links,
+                source,
+                config: &draft.source_config,
+                given: &draft.source_given,
+            };
+            request.configure(&mut config)?;
+        }
+        let is_other = |stored: &Value| {
+            ["connector.class", "topics"].iter().any(|key| stored[key] != config[key])
+                || sink_place(stored) != sink_place(&config)
+        };
+        if stored.is_some_and(is_other) {
+            let what = format!("connector {name} already exists, with another trail or target");
+            let patch =
+                format!("if the target has moved: highwater connector patch {name} {SINK_URL}=URL");
+            return Err(name_taken(what, &patch));
+        }
+        Ok(config)
+    }
+}
+
+#[async_trait(?Send)]
+impl Target for SqlTarget {
+    fn url(&self) -> String {
+        self.endpoint.url(true)
+    }
+
+    fn label(&self) -> String {
+        let [host, port, database] = self.endpoint.place();
+        format!("{database} at {host}:{port}")
+    }
+
+    fn password_key(&self) -> Option<&'static str> {
+        Some(SINK_PASSWORD)
+    }
+
+    fn permissions(&self) -> Vec<Permission> {
+        Vec::new()
+    }
+
+    fn sink_match(&self, sink: &Value) -> SinkMatch {
+        match sink_place(sink) {
+            Some(place) if place == self.endpoint.place() => SinkMatch::Exact,
+            Some([.., database]) if database == self.endpoint.part("dbname") => SinkMatch::SameName,
+            _ => SinkMatch::No,
+        }
+    }
+
+    fn verifier(
+        &self,
+        source: &Endpoint,
+        options: &VerifyOptions,
+    ) -> Result<Box<dyn Verifier>, CommandError> {
+        Ok(Box::new(UrlVerifier::new(source, self.endpoint.clone(), options)?))
+    }
+
+    fn cutover<'a>(
+        &self,
+        source: &Endpoint,
+        log: &'a CutoverLog<'a>,
+        timeout: Duration,
+    ) -> Option<Box<dyn CutoverTarget + 'a>> {
+        Some(Box::new(SqlCutover {
+            source: source.clone(),
+            target: self.endpoint.clone(),
+            log,
+            timeout,
+        }))
+    }
+
+    async fn preview(
+        &mut self,
+        operator: &dyn Operator,
+        draft: &Draft,
+    ) -> Result<Option<String>, CommandError> {
+        let mut target = self.endpoint.connect(operator, STATEMENT_TIMEOUT).await?;
+        self.may_bypass_links = schema::may_bypass_links(&mut target).await;
+        self.evolution = Some(Evolution { sets_sink: true, consumers_follow_ids: None });
+        match self.schema_of(draft, &self.config(draft)?) {
+            Some(schema) => schema.preview(operator).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn source_settings(
+        &mut self,
+        api: &dyn Server,
+        draft: &Draft,
+    ) -> Result<Map<String, Value>, CommandError> {
+        if let Some(stored) = draft.stored_sink.as_ref().and_then(sink_settings) {
+            self.endpoint.keep_schema_of(stored, api.operator());
+        }
+        let configs = evolution::Configs {
+            source: &draft.source_config,
+            sink: &self.config(draft)?,
+            is_source_new: draft.stored_source.is_none(),
+            is_sink_new: draft.stored_sink.is_none(),
+            is_source_setting_given: draft.source_given.contains_key(FOLLOW_IDS_KEY),
+        };
+        let chosen = self.evolution.insert(Evolution::choose(api, &configs).await?);
+        let setting = |follows: bool| (FOLLOW_IDS_KEY.to_owned(), follows.to_string().into());
+        Ok(Map::from_iter(chosen.consumers_follow_ids.map(setting)))
+    }
+
+    fn is_sink_current(&self, draft: &Draft) -> Result<bool, CommandError> {
+        let config = self.config(draft)?;
+        Ok(draft
+            .stored_sink
+            .as_ref()
+            .is_some_and(|stored| changed_keys(&config, stored, SINK_PASSWORD).is_empty()))
+    }
+
+    async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
+        let sink = self.config(draft)?;
+        let connectors = api.get("/connectors?expand=info").await?;
+        if let Some(source) = &draft.source {
+            checks::no_cycle(&connectors, source, &self.endpoint)?;
+        }
+        let mut target = self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await?;
+        if draft.stored_sink.is_some() {
+            refuse_resumption(&mut target, &draft.sink).await?;
+        }
+        self.may_bypass_links = schema::may_bypass_links(&mut target).await;
+        let source = draft.connect_source(api.operator()).await?;
+        let format = table_format(&sink);
+        let has_same_names =
+            draft.stored_sink.as_ref().is_some_and(|stored| table_format(stored) == format);
+        let setup = checks::Setup {
+            config: &draft.source_config,
+            earlier: draft.stored_source.as_ref().filter(|_| has_same_names),
+            format: format.as_deref(),
+            follows: evolution::follows(&sink),
+            may_overwrite: draft.options.overwrite,
+            new_sink: draft.stored_sink.is_none().then_some(&sink),
+        };
+        let selection = unlisted::Selection {
+            sink: &draft.sink,
+            tables: &draft.named_tables,
+            is_unchanged: setup.earlier.is_some() && !draft.has_other_tables,
+        };
+        let checked = match source {
+            Some(mut source) => checks::target(&mut source, &mut target, &setup).await?,
+            None => unlisted::target(&mut target, &setup, &selection).await?,
+        };
+        draft.tables = draft.source.is_some().then_some(checked.tables);
+        self.needed_settings = Some(checked.sink_settings);
+        Ok(())
+    }
+
+    fn sink_config(&self, _operator: &dyn Operator, draft: &Draft) -> Result<Value, CommandError> {
+        self.config(draft)
+    }
+
+    async fn check_sink(&mut self, api: &dyn Server, draft: &Draft) -> Result<(), CommandError> {
+        draft.validate_sink(api).await?;
+        if draft.stored_sink.is_none() && draft.options.schema.is_none() {
+            match draft.source {
+                Some(_) => schema::note_conflict(api.operator(), &draft.source_config, &draft.sink_config),
+                None => api.operator().note(
+                    "New tables get only their columns and primary key, and no indexes, defaults or constraints.",
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    async fn before_creation(
+        &mut self,
+        api: &dyn Server,
+        draft: &mut Draft,
+    ) -> Result<(), CommandError> {
+        let is_examined = self.needed_settings.is_some();
+        if draft.options.until_caught_up && !is_examined {
+            match self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await {
+                Ok(mut target) => refuse_resumption(&mut target, &draft.sink).await?,
+                Err(error) if schema::is_copied(&draft.sink_config) => return Err(error),
+                // Only the schema copy needs the operator to have a login.
+                Err(_) => {}
+            }
+        }
+        if is_examined || draft.options.until_caught_up {
+            self.schema = self.schema_of(draft, &draft.sink_config);
+        }
+        if draft.stored_sink.is_none() {
+            marker::forget(&self.endpoint, &draft.sink).await;
+        }
+        // A failure of pg_dump must leave nothing behind.
+        if let Some(schema) = &self.schema
+            && (draft.stored_sink.is_none() || draft.options.schema.is_some())
+        {
+            self.copier = Some(schema.copier().await?);
+        }
+        Ok(())
+    }
+
+    async fn prepare(&mut self, api: &dyn Server, draft: &Draft) -> Result<(), CommandError> {
+        let Some(schema) = &self.schema else { return Ok(()) };
+        let copier = match self.copier.take() {
+            Some(copier) => copier,
+            None => schema.copier().await?,
+        };
+        schema.prepare(api.operator(), &copier, draft.options.detach).await
+    }
+
+    fn verify_flags(&self, sink: &Value) -> Option<String> {
+        let format =
+            table_format(sink).map(|format| format!(" --table-format {}", shell_word(&format)));
+        // A comparison ignores padding by default.
+        let is_rule = |key: &str| key.starts_with("convert.") && key != "convert.char.padding";
+        let rules = sink.as_object().into_iter().flatten().filter(|(key, _)| is_rule(key));
+        let rules = rules.map(|(key, value)| {
+            format!(" --sink-set {}", shell_word(&format!("{key}={}", plain(value))))
+        });
+        Some(format.into_iter().chain(rules).collect())
+    }
+
+    fn copies<'a>(&'a mut self, draft: &'a Draft) -> Box<dyn TargetCheck + 'a> {
+        let copies = Copies::new(&mut self.endpoint, &draft.source_config, &draft.sink_config);
+        Box::new(copies.of_new_sink(draft.stored_sink.is_none()))
+    }
+
+    fn has_deferred_work(&self) -> bool {
+        self.schema.is_some()
+    }
+
+    async fn finish_copy(&self, operator: &dyn Operator) -> Result<(), CommandError> {
+        match &self.schema {
+            Some(schema) => schema.finish_copy(operator).await,
+            None => Ok(()),
+        }
+    }
+}

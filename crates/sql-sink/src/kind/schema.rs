@@ -1,0 +1,408 @@
+//! Creates types, indexes and other schema objects in the target database, using the SQL sink's
+//! `schema` module. Reports the objects that are not copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::text::show_row_data;
+use highwater_connector::{ConnectorError, Retry};
+use highwater_control::connector::PASSWORD;
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::SchemaLevel;
+use highwater_control::operator::Operator;
+use highwater_control::remedy;
+use highwater_control::remedy::RETRY;
+use highwater_control::selection::selected;
+use highwater_control::text::{cut, plain, printable};
+use highwater_database::Address;
+use highwater_verify::{Database, Engine, TableName};
+use serde_json::{Map, Value};
+
+use super::checks::root_of;
+use super::config::{SINK_PASSWORD, SINK_URL, table_format};
+use super::evolution;
+use super::pg_dump::PgDump;
+use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage};
+
+const LEVEL: &str = "schema.copy";
+const SOURCE_URL: &str = "schema.source.url";
+const SOURCE_PASSWORD: &str = "schema.source.password";
+
+/// Maximum printed length, in characters, of the SQL definition of a schema object that is not
+/// copied.
+const DEFINITION_WIDTH: usize = 2_000;
+
+/// Returns the name of a connector setting that prevents copying the source schema, such as
+/// `transforms`. With such a setting, target tables may differ in structure from source tables.
+fn conflict(source: &Value, sink: &Value) -> Option<&'static str> {
+    let differs = |key: &str, usual: &str| {
+        sink[key].as_str().is_some_and(|own| !own.trim().eq_ignore_ascii_case(usual))
+    };
+    let has_transforms = |config: &Value| {
+        config["transforms"].as_str().is_some_and(|names| !names.trim().is_empty())
+    };
+    if !evolution::follows(sink) {
+        return Some(evolution::KEY);
+    }
+    let usual = [
+        ("quote.identifiers", "true"),
+        ("primary.key.mode", "record_key"),
+        ("primary.key.fields", ""),
+    ];
+    let key = usual.into_iter().find(|(key, usual)| differs(key, usual)).map(|(key, _)| key);
+    key.or_else(|| (has_transforms(source) || has_transforms(sink)).then_some("transforms"))
+}
+
+/// The inputs from which the sink's schema-copying settings are chosen.
+pub(super) struct Request<'a> {
+    /// The value of `--schema`.
+    pub(super) level: Option<SchemaLevel>,
+    pub(super) is_sink_new: bool,
+    /// Whether the target database's user may disable foreign key checks. False if the target has
+    /// not been checked.
+    pub(super) may_bypass_links: bool,
+    pub(super) source: &'a Endpoint,
+    /// The source connector's configuration.
+    pub(super) config: &'a Value,
+    /// The source connector's settings from the arguments.
+    pub(super) given: &'a Map<String, Value>,
+}
+
+impl Request<'_> {
+    /// Adds the schema-copying settings to a sink's configuration. An existing sink gets them only
+    /// if `--schema` is given. Settings from `--sink-set` are not overwritten.
+    pub(super) fn configure(&self, sink: &mut Value) -> Result<(), CommandError> {
+        let level = match (self.level, conflict(self.config, sink)) {
+            (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => return Ok(()),
+            (Some(SchemaLevel::None), _) => "none",
+            (Some(_), Some(key)) => {
+                let what = format!("--schema cannot be combined with this value of {key}");
+                return Err(CommandError::usage(what).remedy("omit one of them"));
+            }
+            (Some(level), None) => level.name(),
+            (None, None) if self.is_sink_new && sink[LEVEL].is_null() => "tables",
+            (None, _) => "",
+        };
+        if !level.is_empty() {
+            sink[LEVEL] = level.into();
+        }
+        if sink[LEVEL] == "full" && self.may_bypass_links && sink["foreign.key.checks"].is_null() {
+            sink["foreign.key.checks"] = "false".into();
+        }
+        if !is_copied(sink) || !sink[SOURCE_URL].is_null() {
+            return Ok(());
+        }
+        // The server may reach the source under another address than this command does.
+        let [host, port, _] = self.source.place();
+        let [own_host, own_port] = [("database.hostname", host), ("database.port", port)]
+            .map(|(key, usual)| self.config[key].as_str().unwrap_or(usual));
+        let (old, new) = (format!("@{host}:{port}/"), format!("@{own_host}:{own_port}/"));
+        sink[SOURCE_URL] = self.source.url(true).replacen(&old, &new, 1).into();
+        let password = self
+            .given
+            .get(PASSWORD)
+            .and_then(Value::as_str)
+            .unwrap_or_else(|| self.source.part("password"));
+        if !password.is_empty() && sink[SOURCE_PASSWORD].is_null() {
+            sink[SOURCE_PASSWORD] = password.into();
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if the target database's user may disable foreign key checks. In PostgreSQL, the
+/// same permission also disables triggers.
+pub(super) async fn may_bypass_links(target: &mut Database) -> bool {
+    // Before PostgreSQL 15, the second query fails.
+    let queries = [
+        "SELECT rolsuper FROM pg_roles WHERE rolname = current_user",
+        "SELECT has_parameter_privilege('session_replication_role', 'SET')",
+    ];
+    for sql in queries {
+        if target.engine == Engine::MySql
+            || target.value(sql).await.is_ok_and(|answer| answer == "t")
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns true if the sink is configured to copy more of the source schema than columns and
+/// primary keys, such as indexes.
+pub(super) fn is_copied(sink: &Value) -> bool {
+    sink[LEVEL].as_str().is_some_and(|level| !level.trim().eq_ignore_ascii_case("none"))
+}
+
+/// Reports a note if a setting of a new pipeline prevents copying the source schema to the target
+/// database.
+pub(super) fn note_conflict(operator: &dyn Operator, source: &Value, sink: &Value) {
+    if let Some(key) = conflict(source, sink).filter(|_| !is_copied(sink)) {
+        operator.warn(&format!(
+            "because of {key}, new tables get only their columns and primary key, and no indexes, defaults or constraints"
+        ));
+    }
+}
+
+/// Copies the source database's schema objects to the target database of one pipeline. Connects
+/// with the credentials from the command line.
+pub(crate) struct Schema {
+    source: Address,
+    source_config: Value,
+    sink_config: BTreeMap<String, String>,
+    has_column_rules: bool,
+    /// Whether a MySQL database's tables are copied into a PostgreSQL schema of the same name.
+    has_database_as_schema: bool,
+    /// The `pg_dump` runner. Set only if all schema objects for the target database come from
+    /// `pg_dump`.
+    pg_dump: Option<PgDump>,
+    /// The statement that lets the sink bypass triggers and foreign keys in a PostgreSQL target.
+    grant: Option<String>,
+}
+
+impl Schema {
+    /// Creates the schema copier for a pipeline. Returns `None` if the sink is configured to create
+    /// only columns and primary keys.
+    pub(crate) fn of(
+        [source, target]: [&Endpoint; 2],
+        [config, sink]: [&Value; 2],
+    ) -> Option<Self> {
+        let mut values: BTreeMap<_, _> = sink
+            .as_object()
+            .filter(|_| is_copied(sink))?
+            .iter()
+            .map(|(key, value)| (key.clone(), plain(value)))
+            .collect();
+        let logins = [
+            (SINK_URL, target.url(false)),
+            ("connection.username", target.part("user").to_owned()),
+            (SINK_PASSWORD, target.part("password").to_owned()),
+            (SOURCE_URL, source.url(true)),
+            (SOURCE_PASSWORD, source.part("password").to_owned()),
+        ];
+        values.extend(logins.map(|(key, value)| (key.to_owned(), value)));
+        let is_rule = |key: &str| {
+            [
+                "column.include.",
+                "column.exclude.",
+                "column.mask.",
+                "column.truncate.",
+                "message.key.columns",
+                "field.",
+            ]
+            .iter()
+            .any(|start| key.starts_with(start))
+        };
+        let mut settings = [config, sink].into_iter().filter_map(Value::as_object).flatten();
+        let has_column_rules =
+            settings.any(|(key, value)| is_rule(key) && !plain(value).trim().is_empty());
+        let is_set = |key: &str, value: &str| plain(&sink[key]).trim().eq_ignore_ascii_case(value);
+        let is_exact = ["history", "soft_delete"].iter().all(|mode| !is_set("write.mode", mode))
+            && ["delete.enabled", "snapshot.delete.enabled"]
+                .iter()
+                .all(|key| !is_set(key, "false"));
+        let is_dumped = [source.engine, target.engine] == [Engine::Postgres; 2]
+            && is_set(LEVEL, "full")
+            && is_exact
+            && !has_column_rules
+            && table_format(sink).is_none();
+        let lacks_role =
+            target.engine == Engine::Postgres && !is_set("foreign.key.checks", "false");
+        let user = Engine::Postgres.quoted(target.part("user"));
+        Some(Self {
+            source: source.address().clone(),
+            source_config: config.clone(),
+            sink_config: values,
+            has_column_rules,
+            has_database_as_schema: [source.engine, target.engine]
+                == [Engine::MySql, Engine::Postgres]
+                && table_format(sink).is_none(),
+            pg_dump: is_dumped.then(|| PgDump::of(source)),
+            grant: lacks_role
+                .then(|| format!("GRANT SET ON PARAMETER session_replication_role TO {user}")),
+        })
+    }
+
+    /// Returns a `Copier` for the source database's tables. Runs `pg_dump` if it is needed. Changes
+    /// neither database.
+    pub(super) async fn copier(&self) -> Result<Copier, CommandError> {
+        let mut source = Database::connect(&self.source, "source", STATEMENT_TIMEOUT).await?;
+        let all = source.tables().await?;
+        let mut tables = selected(&self.source_config, &all)?;
+        // The source may be the target of another pipeline.
+        tables.retain(|table| !is_highwater_table(&table.name.table));
+        let mut dump = None;
+        if let Some(pg_dump) = &self.pg_dump {
+            let wanted: BTreeSet<_> = tables
+                .iter()
+                .flat_map(|table| table.ancestors.iter().chain([&table.name]))
+                .collect();
+            let others = all.iter().map(|table| &table.name).filter(|name| !wanted.contains(name));
+            dump = Some(
+                pg_dump.run(others.map(|name| name.quoted(Engine::Postgres)).collect()).await?,
+            );
+        }
+        let roots: BTreeSet<_> = tables.iter().map(|table| root_of(table, &all).clone()).collect();
+        let tables = roots
+            .into_iter()
+            .map(|TableName { schema, table }| SourceTable { schema, table })
+            .collect();
+        let selection = Selection {
+            database: source.name,
+            tables,
+            has_column_rules: self.has_column_rules,
+            dump,
+        };
+        Copier::new(&self.sink_config, selection).map_err(|error| CommandError::usage(error.what))
+    }
+
+    /// Returns the SQL that a new pipeline would run in the target database.
+    pub(super) async fn preview(&self, operator: &dyn Operator) -> Result<String, CommandError> {
+        let preview = self.copier().await?.preview().await.map_err(failed)?;
+        self.report(operator, preview.omissions);
+        Ok(match preview.sql.trim() {
+            "" => "-- The target has every table already.".to_owned(),
+            sql => sql.to_owned(),
+        })
+    }
+
+    /// Creates the tables and other schema objects that the target database needs before the
+    /// initial snapshot. If `reports` is true, also reports the objects that are not copied.
+    pub(super) async fn prepare(
+        &self,
+        operator: &dyn Operator,
+        copier: &Copier,
+        reports: bool,
+    ) -> Result<(), CommandError> {
+        let preview = copier.prepare().await.map_err(failed)?;
+        if !preview.sql.is_empty() {
+            operator.note(
+                "Creating the tables in the target. Their indexes are built after the first copy.",
+            );
+        }
+        if reports {
+            self.report(operator, preview.omissions);
+        }
+        Ok(())
+    }
+
+    /// Creates the schema objects that were deferred until the end of the first copy, and reports
+    /// those that are not copied. The target database must have caught up.
+    pub(super) async fn finish_copy(&self, operator: &dyn Operator) -> Result<(), CommandError> {
+        let copier = self.copier().await?;
+        self.report(operator, copier.finish(Stage::CaughtUp).await.map_err(failed)?);
+        self.note_search_path(operator, &copier).await
+    }
+
+    /// Creates the schema objects that a cut-over needs at `stage`, and reports those that the
+    /// target rejects. The last stage also reports the other objects that are not copied.
+    ///
+    /// Returns the kind and name of each object that the target rejected.
+    pub(crate) async fn finish(
+        &self,
+        operator: &dyn Operator,
+        stage: Stage,
+    ) -> Result<Vec<String>, CommandError> {
+        let copier = self.copier().await?;
+        let (mut rejected, others): (Vec<_>, Vec<_>) = copier
+            .finish(stage)
+            .await
+            .map_err(failed)?
+            .into_iter()
+            .partition(|own| matches!(own.reason, Reason::Rejected(_)));
+        let names = rejected.iter().map(|own| format!("{} {}", own.kind, own.name)).collect();
+        if stage == Stage::Cutover {
+            rejected.extend(others);
+            self.note_search_path(operator, &copier).await?;
+        }
+        self.report(operator, rejected);
+        Ok(names)
+    }
+
+    /// Reports how applications can find a MySQL database's tables in a PostgreSQL target.
+    async fn note_search_path(
+        &self,
+        operator: &dyn Operator,
+        copier: &Copier,
+    ) -> Result<(), CommandError> {
+        if self.has_database_as_schema
+            && let Some(sql) = copier.search_path_statement().await.map_err(failed)?
+        {
+            operator.note(
+                "The tables are in a schema with the source database's name. To use them without that name, run this SQL in the target:",
+            );
+            operator.note(&format!("    {};", printable(sql.as_bytes())));
+        }
+        Ok(())
+    }
+
+    fn report(&self, operator: &dyn Operator, mut omissions: Vec<Omission>) {
+        omissions.sort();
+        omissions.dedup();
+        for group in omissions.chunk_by(|first, second| first.reason == second.reason) {
+            let heading = match &group[0].reason {
+                Reason::NeedsFull => "Left out of the target; --schema full adds them:".to_owned(),
+                Reason::AtCutover => {
+                    "Left out until highwater cutover, because they would act on the sink's writes:"
+                        .to_owned()
+                }
+                Reason::Unsupported => {
+                    "Left out of the target, because they cannot be translated or copied:"
+                        .to_owned()
+                }
+                Reason::Rejected(error) => {
+                    format!("left out, because {}:", printable(show_row_data(error).as_bytes()))
+                }
+            };
+            match group[0].reason {
+                Reason::Rejected(_) => operator.warn(&heading),
+                _ => operator.note(&heading),
+            }
+            for kinds in group.chunk_by(|first, second| first.kind == second.kind) {
+                lines(kinds)
+                    .iter()
+                    .for_each(|line| operator.note(&format!("  {}", printable(line.as_bytes()))));
+            }
+            if let Some(grant) =
+                self.grant.as_ref().filter(|_| group[0].reason == Reason::AtCutover)
+            {
+                operator.note(&format!(
+                    "  To get them earlier, let an administrator run {grant}; then {RETRY} with --sink-set foreign.key.checks=false"
+                ));
+            }
+        }
+    }
+}
+
+fn is_highwater_table(name: &str) -> bool {
+    ["offsets", "tables", "snapshot_keys"]
+        .iter()
+        .any(|own| name.strip_prefix("highwater_") == Some(own))
+}
+
+/// Formats a group of schema objects that were not copied. All `omissions` must have the same
+/// reason and kind.
+///
+/// Objects that Highwater can create later are listed by name. Others are printed with their SQL
+/// definition.
+fn lines(omissions: &[Omission]) -> Vec<String> {
+    let Some(Omission { reason, kind, .. }) = omissions.first() else { return Vec::new() };
+    if matches!(reason, Reason::NeedsFull | Reason::AtCutover) {
+        let names: Vec<_> = omissions.iter().map(|omission| omission.name.as_str()).collect();
+        return vec![format!("{kind}: {}", names.join(", "))];
+    }
+    let line = |Omission { name, definition, .. }: &Omission| {
+        let definition =
+            cut(definition.split_whitespace().collect::<Vec<_>>().join(" "), DEFINITION_WIDTH);
+        format!("{kind} {name}{}{definition}", if definition.is_empty() { "" } else { ": " })
+    };
+    omissions.iter().map(line).collect()
+}
+
+fn failed(error: ConnectorError) -> CommandError {
+    let exit = if error.retry == Retry::Backoff { Exit::Unreachable } else { Exit::Failed };
+    let what = format!("the target's schema is incomplete: {}", show_row_data(&error.what));
+    CommandError::new(exit, "REPLICATE_SCHEMA_FAILED", printable(what.as_bytes()))
+        .kept("everything that was created in the target")
+        .remedy(remedy!["fix the cause, then ", RETRY])
+}

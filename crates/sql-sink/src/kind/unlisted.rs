@@ -1,0 +1,88 @@
+//! Checks the target database when the source is SQL Server or Oracle.
+//!
+//! The command cannot list the tables of such a source, so it checks every existing target table
+//! that the sink might write.
+
+use highwater_control::error::CommandError;
+use highwater_control::remedy;
+use highwater_control::remedy::OVERWRITE;
+use highwater_verify::{Database, Engine, TableName};
+
+use super::checks::{Checked, OFFSETS, Setup, conclude, filled_tables, missing_privileges};
+use super::copies::remove_written;
+use super::obstacles::{Features, Obstacle};
+
+/// The pipeline settings that determine which target tables the sink might write.
+pub(super) struct Selection<'a> {
+    /// The name of the sink connector.
+    pub(super) sink: &'a str,
+    /// The value of `--tables`. Empty if any table may be captured.
+    pub(super) tables: &'a [String],
+    /// Whether the sink already exists and this run does not change the source connector's table
+    /// list.
+    pub(super) is_unchanged: bool,
+}
+
+/// Checks that the target database is usable for a SQL Server or Oracle source. Does not modify the
+/// database.
+pub(super) async fn target(
+    target: &mut Database,
+    setup: &Setup<'_>,
+    selection: &Selection<'_>,
+) -> Result<Checked, CommandError> {
+    let schema = match target.engine {
+        Engine::Postgres => target.value("SELECT current_schema()").await?,
+        Engine::MySql => target.name.clone(),
+    };
+    let own = TableName { schema, table: OFFSETS.to_owned() };
+    let existing: Vec<_> = target.tables().await?.into_iter().map(|table| table.name).collect();
+    let is_in_reach = |name: &TableName| match setup.format {
+        // The tables keep their schema, and neither product allows a schema named public.
+        None if target.engine == Engine::Postgres => name.schema != "public",
+        Some(format) if format.contains('.') && target.engine == Engine::Postgres => true,
+        format => {
+            let named = format.and_then(|format| format.split_once('.')).map(|(schema, _)| schema);
+            named.map_or(name.schema == own.schema, |it| it == name.schema || it.contains('$'))
+        }
+    };
+    let has_table_name = setup.format.is_none_or(|format| format.contains("${source.table}"));
+    let mut copies: Vec<_> = existing.iter().filter(|name| is_in_reach(name)).collect();
+    copies.retain(|name| {
+        !name.table.starts_with("highwater_")
+            && (!has_table_name || may_be_copy(&name.table, selection.tables))
+    });
+    let wanted: Vec<_> =
+        copies.iter().map(|copy| (*copy, true)).chain([(&own, existing.contains(&own))]).collect();
+    let features = Features::read(target, &wanted.iter().map(|(name, _)| *name).collect()).await?;
+    let mut found =
+        Vec::from_iter(missing_privileges(target, wanted.into_iter(), setup.follows).await?);
+    found.extend(features.unwritable());
+    if !setup.may_overwrite && !selection.is_unchanged {
+        if setup.earlier.is_some() {
+            remove_written(target, selection.sink, &mut copies).await?;
+        }
+        let filled = filled_tables(target, copies, found.is_empty()).await?;
+        found.extend(filled.map(|obstacle| Obstacle {
+            what: format!("{} if the source has a table of that name", obstacle.what),
+            advice: remedy![
+                "name the source's tables with --tables; or, to accept that, ",
+                OVERWRITE
+            ],
+            ..obstacle
+        }));
+    }
+    conclude(target, setup, &features, found).await
+}
+
+/// Returns true if the target table named `copy` could be the replica of one of the source
+/// `tables`. The names in `tables` are as given with `--tables`.
+fn may_be_copy(copy: &str, tables: &[String]) -> bool {
+    // PostgreSQL and MySQL shorten a longer name.
+    const MAX_WHOLE_NAME: usize = 59;
+    let copy = copy.to_lowercase();
+    let matches = |table: &String| {
+        let name = table.rsplit('.').next().unwrap_or_default().trim().to_lowercase();
+        name.split(['*', '[', ']', '"']).all(|piece| copy.contains(piece))
+    };
+    tables.is_empty() || copy.len() > MAX_WHOLE_NAME || tables.iter().any(matches)
+}

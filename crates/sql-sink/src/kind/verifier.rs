@@ -1,0 +1,214 @@
+//! Compares a source with a target database.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use highwater_control::connector::Connector;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Comparison, Settings, SourceTables, Verifier, VerifyOptions};
+use highwater_control::operator::Operator;
+use highwater_control::text::{plain, safe};
+use highwater_database::Address;
+use highwater_database::conversion::Rules;
+use highwater_verify::{CopyOptions, Database, Engine, Scope, compare_copy};
+use serde_json::{Map, Value};
+
+use super::config::{configure_comparison, table_format, target_settings, uses_url_schema};
+use super::cutover::marker::is_released;
+
+/// The verifier of a database whose URL the operator has given.
+pub(super) struct UrlVerifier {
+    endpoint: Endpoint,
+    /// The operator's conversion rules.
+    rules: Map<String, Value>,
+    given_format: Option<String>,
+    /// The name format that the URL's schema implies.
+    url_format: Option<String>,
+    /// The sinks that have a checkpoint in the database.
+    sinks: Vec<String>,
+}
+
+impl UrlVerifier {
+    pub(super) fn new(
+        source: &Endpoint,
+        endpoint: Endpoint,
+        options: &VerifyOptions,
+    ) -> Result<Self, CommandError> {
+        let given_format = options.copy.base.table_format.clone();
+        let is_known = |rest: &str| {
+            ["db}", "schema}", "table}"].iter().any(|it| rest.starts_with(&format!("source.{it}")))
+        };
+        if given_format.iter().any(|format| !format.split("${").skip(1).all(is_known)) {
+            let what = "--table-format can contain only ${source.db}, ${source.schema} and ${source.table}";
+            return Err(
+                CommandError::usage(what).remedy("replace any other placeholder with its value")
+            );
+        }
+        check_rules(&options.sink_settings)?;
+        Ok(Self {
+            url_format: endpoint.table_format(Some(source)),
+            endpoint,
+            rules: options.sink_settings.clone(),
+            given_format,
+            sinks: Vec::new(),
+        })
+    }
+}
+
+#[async_trait(?Send)]
+impl Verifier for UrlVerifier {
+    async fn connect(
+        &mut self,
+        operator: &dyn Operator,
+        timeout: Duration,
+    ) -> Result<bool, CommandError> {
+        self.sinks = sinks_of(&mut self.endpoint.connect(operator, timeout).await?).await;
+        Ok(!self.sinks.is_empty())
+    }
+
+    fn may_be_writer(&self, sink: &Connector) -> bool {
+        self.sinks.contains(&sink.name)
+            && (self.given_format.is_none() || self.given_format == table_format(&sink.config))
+    }
+
+    fn configure(&self, sink: &Connector, options: &mut CopyOptions) {
+        configure_comparison(sink, options);
+    }
+
+    async fn compare(
+        &mut self,
+        operator: &dyn Operator,
+        mut source: SourceTables<'_>,
+        sink: Option<&Connector>,
+    ) -> Result<Comparison, CommandError> {
+        let options = &mut source.options;
+        if sink.is_none() && options.base.table_format.is_none() {
+            options.base.table_format.clone_from(&self.url_format);
+        }
+        let stored = sink.map_or(&Value::Null, |sink| &sink.config);
+        options.rules = Rules::read(|key| self.rules.get(key).unwrap_or(&stored[key]).as_str());
+        compare_tables(operator, source, self.endpoint.address(), sink).await
+    }
+}
+
+/// The verifier of a stored sink's database, with the sink's own login.
+pub(super) struct StoredVerifier {
+    address: Address,
+    uses_url_schema: bool,
+}
+
+impl StoredVerifier {
+    pub(super) fn new(resolved: &Settings) -> Result<Self, String> {
+        let settings = target_settings(resolved)?;
+        let mut address = Address::of(&settings)?;
+        if let (Address::Postgres(login), Some(schemas)) = (&mut address, &settings.schemas) {
+            login.search_path.clone_from(&schemas.search_path);
+        }
+        Ok(Self { address, uses_url_schema: uses_url_schema(&settings) })
+    }
+}
+
+#[async_trait(?Send)]
+impl Verifier for StoredVerifier {
+    fn configure(&self, sink: &Connector, options: &mut CopyOptions) {
+        configure_comparison(sink, options);
+        if self.uses_url_schema {
+            options.base.table_format.get_or_insert_with(|| "${source.table}".to_owned());
+        }
+    }
+
+    async fn compare(
+        &mut self,
+        operator: &dyn Operator,
+        source: SourceTables<'_>,
+        sink: Option<&Connector>,
+    ) -> Result<Comparison, CommandError> {
+        compare_tables(operator, source, &self.address, sink).await
+    }
+}
+
+async fn compare_tables(
+    operator: &dyn Operator,
+    source: SourceTables<'_>,
+    target_address: &Address,
+    sink: Option<&Connector>,
+) -> Result<Comparison, CommandError> {
+    let SourceTables { database: source, address, tables, is_whole, options, .. } = source;
+    let sink = sink.map(|sink| sink.name.as_str());
+    let mut target =
+        Database::connect(target_address, "target", options.base.statement_timeout).await?;
+    let names = target.target_names(&source, options.base.table_format.as_deref()).await?;
+    let is_shared = source.server == target.server
+        && (source.engine == Engine::MySql || source.name == target.name);
+    if let Some(table) = tables.iter().find(|it| is_shared && names.of(&it.name) == it.name) {
+        let what = format!("both URLs lead to the same table {}", safe(&table.name));
+        return Err(
+            CommandError::usage(what).remedy("correct the target URL, or add --table-format")
+        );
+    }
+    let is_cut_over = !sinks_of(&mut target).await.is_empty()
+        && is_released(&mut target, &source.name, sink).await;
+    drop((source, target));
+    let scope = Scope { tables, names: &names, is_whole };
+    let mut comparison =
+        compare_scope([address, target_address], scope, &options, operator).await?;
+    comparison.is_cut_over = is_cut_over;
+    Ok(comparison)
+}
+
+/// Compares the rows of the source and target databases. Then compares their indexes, sequences
+/// and large objects.
+pub(super) async fn compare_scope(
+    [source, target]: [&Address; 2],
+    scope: Scope<'_>,
+    options: &CopyOptions,
+    operator: &dyn Operator,
+) -> Result<Comparison, CommandError> {
+    let timeout = options.base.statement_timeout;
+    let connect = async || {
+        let source = Database::connect(source, "source", timeout).await?;
+        Ok::<_, CommandError>([source, Database::connect(target, "target", timeout).await?])
+    };
+    let mut progress = operator.progress();
+    let mut say = |text: &str| progress.say(text);
+    let reports = compare_copy(connect().await?, scope.tables, options, &mut say).await?;
+    say("comparing indexes, sequences and large objects");
+    let [mut source, mut target] = connect().await?;
+    let notes = highwater_verify::notes(&mut source, &mut target, scope, options, &reports).await?;
+    let mut comparison = Comparison::default();
+    comparison.reports = reports;
+    comparison.notes = notes;
+    Ok(comparison)
+}
+
+/// Returns the names of the SQL sinks that have a checkpoint in a database.
+pub(super) async fn sinks_of(target: &mut Database) -> Vec<String> {
+    // A failed query would appear in PostgreSQL's log.
+    let exists = "SELECT to_regclass('highwater_offsets')";
+    if target.engine == Engine::Postgres
+        && target.value(exists).await.unwrap_or_default().is_empty()
+    {
+        return Vec::new();
+    }
+    let rows = target.rows("SELECT DISTINCT connector FROM highwater_offsets").await;
+    rows.unwrap_or_default().into_iter().flatten().collect()
+}
+
+/// Rejects a setting of `--sink-set` that is not a conversion rule.
+fn check_rules(given: &Map<String, Value>) -> Result<(), CommandError> {
+    for (key, value) in given {
+        let rules = Rules::read(|own| value.as_str().filter(|_| own == key));
+        let is_off = key.starts_with("convert.")
+            && ["error", "false", "keep"].iter().any(|off| value == off);
+        if rules == Rules::default() && !is_off {
+            return Err(CommandError::usage(format!(
+                "--sink-set {}={} is not a conversion rule",
+                safe(key),
+                safe(plain(value))
+            ))
+            .remedy("pass one of the sink's convert.* settings, such as convert.zero.dates=null"));
+        }
+    }
+    Ok(())
+}
