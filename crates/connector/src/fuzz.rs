@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::value::RawValue;
+
 use crate::{
-    ColumnStates, ConfigDef, ConfigKey, GenerationMark, Hw, Importance, KeyType, SourceOffset,
-    TableDescription, Tail,
+    ColumnStates, ConfigDef, ConfigKey, GenerationMark, Hw, Importance, JsonScanner, KeyType,
+    SourceOffset, TableDescription, Tail,
 };
 
 /// A fuzz target's name and function.
@@ -20,12 +22,30 @@ pub const ENTRIES: &[FuzzEntry] = &[
     ("source-offset", offset),
     ("table-description", table),
     ("connector-config", config),
+    ("json-scanner", json),
 ];
 
 fn hw(input: &[u8]) {
     let Ok(hw) = Hw::decode(input) else { return };
     assert!(matches!(Hw::decode(&hw.encode()), Ok(again) if again == hw), "{hw:?}");
     let _ = hw.record_id().to_string();
+}
+
+/// Checks that the scanner accepts the same values as `serde_json`, and reads them alike.
+fn json(input: &[u8]) {
+    let Ok(text) = str::from_utf8(input.trim_ascii()) else { return };
+    let mut scanner = JsonScanner(text);
+    let string = scanner.string::<String, String>().filter(|_| scanner.0.is_empty());
+    assert_eq!(string, serde_json::from_str::<String>(text).ok());
+
+    let is_valid = serde_json::from_str::<&RawValue>(text).is_ok();
+    assert_eq!(JsonScanner(text).literal() == Some(text), is_valid);
+
+    let mut scanner = JsonScanner(text);
+    match scanner.object(|value, _| value.literal().map(drop)) {
+        Some(()) => assert_eq!(scanner.0.is_empty(), is_valid),
+        None => assert_eq!(scanner.0, text),
+    }
 }
 
 fn states(input: &[u8]) {

@@ -1,10 +1,12 @@
 //! A JSON writer with a reusable buffer, for the keys and values of
 //! [`SourceRecord`](crate::SourceRecord)s.
 
-use std::io::Write as _;
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use highwater_data::json_string::{self, Escapes, first_special};
+
+use crate::json_scanner::after_number;
 
 /// Size of each allocation in bytes. Many records share one block.
 const BLOCK: usize = 64 * 1024;
@@ -17,15 +19,13 @@ pub struct Json {
     text: Vec<u8>,
     /// The shared block into which finished texts are copied.
     block: BytesMut,
-    /// Whether strings are escaped in the same way as by Jackson, the JSON library that Kafka
-    /// Connect uses.
-    java: bool,
+    escapes: Escapes,
 }
 
 impl Json {
     /// Creates a writer that escapes strings byte for byte as Kafka Connect's converter does.
     pub fn java() -> Self {
-        Self { java: true, ..Self::default() }
+        Self { escapes: Escapes::Jackson, ..Self::default() }
     }
 
     /// Returns true if `text` can be put in a JSON string without escaping any character.
@@ -59,23 +59,13 @@ impl Json {
     /// Appends a quoted and escaped string.
     #[inline]
     pub fn string(&mut self, text: &str) {
-        self.text.push(b'"');
-        if self.java {
-            self.escaped_as_jackson(text);
-        } else {
-            self.escaped(text.as_bytes());
-        }
-        self.text.push(b'"');
+        json_string::write(&mut self.text, text, self.escapes);
     }
 
     /// Appends the concatenation of `parts` as one string. The parts must not need escaping.
     #[inline]
     pub fn plain_string(&mut self, parts: &[&str]) {
-        self.text.push(b'"');
-        for part in parts {
-            self.raw(part);
-        }
-        self.text.push(b'"');
+        json_string::write_plain(&mut self.text, parts);
     }
 
     /// Appends `digits` unchanged if they are a valid JSON number, and otherwise as a string.
@@ -131,112 +121,10 @@ impl Json {
     pub fn into_text(self) -> String {
         String::from_utf8(self.text).unwrap_or_default()
     }
-
-    #[inline]
-    fn escaped(&mut self, text: &[u8]) {
-        let mut rest = text;
-        while let Some(at) = first_special(rest)
-            && let Some((plain, [special, behind @ ..])) = rest.split_at_checked(at)
-        {
-            self.text.extend_from_slice(plain);
-            self.escape(*special);
-            rest = behind;
-        }
-        self.text.extend_from_slice(rest);
-    }
-
-    /// Escapes `text` as Jackson's `UTF8JsonGenerator` does: with short escapes, upper-case hex
-    /// digits, and surrogate pairs above U+FFFF.
-    fn escaped_as_jackson(&mut self, text: &str) {
-        let plain = |c: char| c >= ' ' && c != '"' && c != '\\' && c.len_utf16() == 1;
-        if text.chars().all(plain) {
-            return self.raw(text);
-        }
-        let mut buffer = [0; 4];
-        for c in text.chars() {
-            match c {
-                '\u{8}' => self.raw("\\b"),
-                '\u{c}' => self.raw("\\f"),
-                '"' | '\\' | '\n' | '\r' | '\t' => self.escape(c as u8),
-                c if plain(c) => self.raw(c.encode_utf8(&mut buffer)),
-                c => {
-                    for unit in c.encode_utf16(&mut [0; 2]) {
-                        let _ = write!(self.text, "\\u{unit:04X}");
-                    }
-                }
-            }
-        }
-    }
-
-    fn escape(&mut self, byte: u8) {
-        match byte {
-            b'"' => self.raw("\\\""),
-            b'\\' => self.raw("\\\\"),
-            b'\n' => self.raw("\\n"),
-            b'\r' => self.raw("\\r"),
-            b'\t' => self.raw("\\t"),
-            other => {
-                let _ = write!(self.text, "\\u{other:04x}");
-            }
-        }
-    }
 }
 
-/// Returns the index of the first byte that JSON escapes in a string.
-#[inline]
-pub(crate) fn first_special(text: &[u8]) -> Option<usize> {
-    let found = |at: usize, word: &[u8; 8]| {
-        let marks = special_bytes(u64::from_le_bytes(*word));
-        (marks != 0).then(|| at + marks.trailing_zeros() as usize / 8)
-    };
-    let Some(last) = text.last_chunk() else {
-        return text.iter().position(|byte| *byte < 0x20 || *byte == b'"' || *byte == b'\\');
-    };
-    let mut words = text.as_chunks().0.iter().enumerate();
-    // The last word overlaps the others, which saves a loop over the remaining bytes.
-    words.find_map(|(index, word)| found(8 * index, word)).or_else(|| found(text.len() - 8, last))
-}
-
-/// Tests the eight bytes of `word` at once, and sets the high bit of each byte that JSON must
-/// escape.
-///
-/// It uses the zero-byte test `(x - 1) & !x & 0x80`. A borrow can also mark later bytes, so only
-/// the lowest marked byte is reliable.
-#[inline]
-const fn special_bytes(word: u64) -> u64 {
-    const ONES: u64 = u64::MAX / 0xff;
-    const HIGH: u64 = ONES << 7;
-    let control = word.wrapping_sub(ONES * 0x20) & !word;
-    let quote = word ^ (ONES * b'"' as u64);
-    let slash = word ^ (ONES * b'\\' as u64);
-    (control | (quote.wrapping_sub(ONES) & !quote) | (slash.wrapping_sub(ONES) & !slash)) & HIGH
-}
-
-/// Returns true if `text` is a JSON number (RFC 8259, section 6).
 fn is_number(text: &[u8]) -> bool {
-    let text = text.strip_prefix(b"-").unwrap_or(text);
-    let (whole, rest) = digits(text);
-    if whole.is_empty() || (whole.len() > 1 && whole.starts_with(b"0")) {
-        return false;
-    }
-    let rest = match rest.strip_prefix(b".").map(digits) {
-        Some(([], _)) => return false,
-        Some((_, rest)) => rest,
-        None => rest,
-    };
-    match rest {
-        [] => true,
-        [b'e' | b'E', b'+' | b'-', exponent @ ..] | [b'e' | b'E', exponent @ ..] => {
-            matches!(digits(exponent), ([_, ..], []))
-        }
-        _ => false,
-    }
-}
-
-/// Splits `text` into its leading digits and the rest.
-fn digits(text: &[u8]) -> (&[u8], &[u8]) {
-    let end = text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len());
-    text.split_at(end)
+    after_number(text).is_some_and(<[u8]>::is_empty)
 }
 
 #[cfg(test)]
@@ -247,25 +135,6 @@ mod tests {
 
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
-
-        #[test]
-        fn any_string_round_trips(text in ".*", control in "[\\x00-\\x1f\"\\\\]{0,8}") {
-            let text = format!("{text}{control}");
-            let mut json = Json::default();
-            json.string(&text);
-            let back: String = serde_json::from_slice(&json.finish()).unwrap();
-            prop_assert_eq!(&back, &text);
-            let mut java = Json::java();
-            java.string(&text);
-            let back: String = serde_json::from_slice(&java.finish()).unwrap();
-            prop_assert_eq!(back, text);
-        }
-
-        #[test]
-        fn the_first_special_byte_is_found(text in "[ !#\\[\\]aé]{0,20}[\\x00-\\x23\\\\]{0,3}[ !#a]{0,9}") {
-            let expected = text.bytes().position(|byte| byte < b' ' || b"\"\\".contains(&byte));
-            prop_assert_eq!(first_special(text.as_bytes()), expected);
-        }
 
         #[test]
         fn any_digits_give_valid_json(text in "[-+0-9.eE]{0,10}") {

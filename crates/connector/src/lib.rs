@@ -69,7 +69,8 @@ pub use highwater_config::{
     mask_connection_string, mask_url_passwords, nearest, patterns, url_passwords,
 };
 pub use highwater_data::{
-    DataError, Decimal, Header, Logical, Schema, SchemaAndValue, Struct, Type, Value, text,
+    DataError, Decimal, Header, Logical, Schema, SchemaAndValue, Struct, Type, Value, json_string,
+    text,
 };
 pub use highwater_protocol::TopicPartition;
 pub use hold::{Claim, Fact, Hold};

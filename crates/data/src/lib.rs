@@ -31,6 +31,7 @@ pub mod float_text;
 pub mod fuzz;
 pub mod infer;
 mod json;
+pub mod json_string;
 mod logical;
 mod plain;
 mod primitive;

@@ -1,6 +1,7 @@
 //! Reads row images, in which each value is the text that the source database prints.
 
 use std::borrow::Cow;
+use std::fmt::Write;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,6 +21,20 @@ pub enum Cell<T> {
 }
 
 impl<T> Cell<T> {
+    /// Reads the next value of a row image. Returns `None` if it is not valid JSON. A string with an
+    /// escape sequence is assembled in a `Buffer`.
+    #[inline]
+    pub fn read<'a, Buffer: Default + Write>(input: &mut JsonScanner<'a>) -> Option<Self>
+    where
+        T: From<&'a str> + From<Buffer>,
+    {
+        match input.0.as_bytes().first()? {
+            b'"' => input.string::<T, Buffer>().map(Self::Text),
+            b'n' => input.expect("null").map(|()| Self::Null),
+            _ => input.literal().map(|json| Self::Text(json.into())),
+        }
+    }
+
     /// Returns true if the record lacks the value.
     pub const fn is_missing(&self) -> bool {
         matches!(self, Self::Missing)
@@ -72,32 +87,11 @@ impl<'a> Members<'a> {
         Some(())
     }
 
-    fn parse<T: serde::Deserialize<'a>>(&mut self) -> Option<T> {
-        let mut values = serde_json::Deserializer::from_str(self.input.0).into_iter();
-        let value = values.next()?.ok()?;
-        self.input.take(values.byte_offset()).map(|_| value)
-    }
-
-    #[inline]
-    fn string(&mut self) -> Option<Cow<'a, str>> {
-        self.input.text().map(Cow::Borrowed).or_else(|| self.parse().map(Cow::Owned))
-    }
-
     #[inline]
     fn member(&mut self) -> Option<Member<'a>> {
-        let name = self.string()?;
+        let name = self.input.string::<_, String>()?;
         self.skip(":")?;
-        let cell = match self.input.0.as_bytes().first()? {
-            b'"' => Cell::Text(self.string()?),
-            b'n' => self.input.expect("null").map(|()| Cell::Null)?,
-            b'{' | b'[' => Cell::Text(self.parse::<&RawValue>()?.get().into()),
-            _ => {
-                let end =
-                    self.input.0.bytes().position(|byte| matches!(byte, b',' | b'}' | ..=b' '));
-                Cell::Text(self.input.take(end?)?.into())
-            }
-        };
-        Some((name, cell))
+        Some((name, Cell::read::<String>(&mut self.input)?))
     }
 }
 
@@ -212,7 +206,23 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(highwater_testkit::config(200))]
+        #![proptest_config(highwater_testkit::config(2_000))]
+
+        #[test]
+        fn a_cell_is_valid_exactly_if_serde_reads_it(json in prop_oneof![
+            r#""([aé😀"\n]|\\["\\/bfnrtx]|\\u(00e9|\+0e9|001|d83d|DE00|D83D\\ude00)){0,4}""#,
+            r"-?[01]{0,3}(\.[01]{0,2})?([eE][-+]?[01]{0,2})?",
+            r"true?|false?|null?|\[1?,?\]",
+        ]) {
+            let expected = serde_json::from_str(&json).ok().map(|value| match value {
+                Value::Null => Cell::Null,
+                Value::String(text) => Cell::Text(text),
+                _ => Cell::Text(json.clone()),
+            });
+            let mut input = JsonScanner(&json);
+            let cell = Cell::<String>::read::<String>(&mut input);
+            prop_assert_eq!(cell.filter(|_| input.0.is_empty()), expected);
+        }
 
         #[test]
         fn members_are_those_that_serde_wrote(row in prop::collection::btree_map(".*", prop_oneof![

@@ -6,8 +6,6 @@
 use std::borrow::Cow;
 
 use highwater_connector::JsonScanner;
-use serde::Deserialize as _;
-use serde_json::value::RawValue;
 
 use super::event::{Envelope, Source};
 
@@ -17,10 +15,10 @@ use super::event::{Envelope, Source};
 pub(super) fn envelope(text: &str) -> Option<Envelope<'_>> {
     let mut input = JsonScanner(text);
     let (mut op, mut source, mut before, mut after) = (None, None, None, None);
-    object(&mut input, |input, name| match name {
+    input.object(|input, name| match name {
         "op" => once(&mut op, input.text()?),
-        "before" => once(&mut before, nullable(input, raw)?),
-        "after" => once(&mut after, nullable(input, raw)?),
+        "before" => once(&mut before, input.nullable(JsonScanner::raw)?),
+        "after" => once(&mut after, input.nullable(JsonScanner::raw)?),
         "source" => once(&mut source, read_source(input)?),
         "ddl" | "ddl_inferred" | "schema_change" | "point" | "code" | "what" => None,
         _ => skip(input),
@@ -35,53 +33,20 @@ fn once<T>(slot: &mut Option<T>, value: T) -> Option<()> {
     slot.replace(value).is_none().then_some(())
 }
 
-/// Reads a non-empty JSON object, and calls `member` to read the value of each member.
-#[inline(always)]
-fn object<'a>(
-    input: &mut JsonScanner<'a>,
-    mut member: impl FnMut(&mut JsonScanner<'a>, &str) -> Option<()>,
-) -> Option<()> {
-    input.expect("{")?;
-    loop {
-        let name = input.text()?;
-        input.expect(":")?;
-        member(input, name)?;
-        if input.expect(",").is_none() {
-            return input.expect("}");
-        }
-    }
-}
-
-#[inline(always)]
-fn nullable<'a, T>(
-    input: &mut JsonScanner<'a>,
-    read: impl FnOnce(&mut JsonScanner<'a>) -> Option<T>,
-) -> Option<Option<T>> {
-    if input.expect("null").is_some() { Some(None) } else { read(input).map(Some) }
-}
-
-/// Consumes the next JSON value with `serde_json`, and returns its unparsed text.
-fn raw<'a>(input: &mut JsonScanner<'a>) -> Option<&'a RawValue> {
-    // The parser would skip white space, which the value's length does not include.
-    let text = Some(input.0).filter(|text| !text.starts_with([' ', '\t', '\r', '\n']))?;
-    let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
-    input.take(value.get().len()).map(|_| value)
-}
-
 #[inline(always)]
 fn skip(input: &mut JsonScanner<'_>) -> Option<()> {
     let is_simple =
         input.number::<u64>().is_some() || input.text().is_some() || input.expect("null").is_some();
-    if is_simple { Some(()) } else { raw(input).map(drop) }
+    if is_simple { Some(()) } else { input.raw().map(drop) }
 }
 
 #[inline(always)]
 fn read_source<'a>(input: &mut JsonScanner<'a>) -> Option<Source<'a>> {
     let ([mut name, mut db, mut schema, mut table, mut pdb], [mut ts_us, mut ts_ms]) =
         ([None; 5], [None; 2]);
-    let text = |input: &mut JsonScanner<'a>| nullable(input, JsonScanner::text);
-    let time = |input: &mut JsonScanner<'a>| nullable(input, JsonScanner::number::<i64>);
-    object(input, |input, member| match member {
+    let text = |input: &mut JsonScanner<'a>| input.nullable(JsonScanner::text);
+    let time = |input: &mut JsonScanner<'a>| input.nullable(JsonScanner::number::<i64>);
+    input.object(|input, member| match member {
         "name" => once(&mut name, text(input)?),
         "db" => once(&mut db, text(input)?),
         "schema" => once(&mut schema, text(input)?),

@@ -10,6 +10,7 @@ use super::{DecimalFormat, JsonOptions};
 use crate::error::DataError;
 use crate::fit::of_kind;
 use crate::float_text;
+use crate::json_string::{self, Escapes};
 use crate::logical::{self, Logical};
 use crate::schema::{Schema, Type};
 use crate::value::{Map, Struct, Value};
@@ -189,30 +190,6 @@ fn float(out: &mut Vec<u8>, finite: bool, number: &str) {
     }
 }
 
-/// Writes a JSON string with uppercase hexadecimal escapes. Like Jackson, also escapes characters
-/// that need a UTF-16 surrogate pair.
 pub(super) fn text(out: &mut Vec<u8>, text: &str) {
-    out.push(b'"');
-    // Most strings need no escapes and are copied at once. 0xF0 starts a character above U+FFFF.
-    let special = text.bytes().position(|byte| matches!(byte, ..0x20 | b'"' | b'\\' | 0xF0..));
-    let (plain, rest) = text.split_at(special.unwrap_or(text.len()));
-    out.extend_from_slice(plain.as_bytes());
-    for letter in rest.chars() {
-        match letter {
-            '"' => out.extend_from_slice(b"\\\""),
-            '\\' => out.extend_from_slice(b"\\\\"),
-            '\n' => out.extend_from_slice(b"\\n"),
-            '\r' => out.extend_from_slice(b"\\r"),
-            '\t' => out.extend_from_slice(b"\\t"),
-            '\u{8}' => out.extend_from_slice(b"\\b"),
-            '\u{c}' => out.extend_from_slice(b"\\f"),
-            '\0'..' ' | '\u{10000}'.. => {
-                for unit in letter.encode_utf16(&mut [0; 2]) {
-                    out.extend_from_slice(format!("\\u{unit:04X}").as_bytes());
-                }
-            }
-            _ => out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
-    }
-    out.push(b'"');
+    json_string::write(out, text, Escapes::Jackson);
 }

@@ -78,8 +78,8 @@ impl Patterns {
         let (Pattern { text, shape, operation, is_trail, .. }, value) =
             (self.recent.first()?, record.value.as_deref()?);
         let mut input = JsonScanner(str::from_utf8(&value[..value.len() - text.len()]).ok()?);
-        let before = input.after(BEFORE, |input| image(input, shape))?;
-        let after = input.after(AFTER, |input| image(input, shape))?;
+        let before = input.after(BEFORE, |input| input.nullable(|it| row(it, shape)))?;
+        let after = input.after(AFTER, |input| input.nullable(|it| row(it, shape)))?;
         (input.0.is_empty() && (before.is_some() || after.is_some())).then(|| Event {
             shape: Arc::clone(shape),
             operation: *operation,
@@ -194,61 +194,19 @@ fn variable_bytes(json: &[u8]) -> Vec<u8> {
     variable
 }
 
-/// Reads `null` or a row.
-fn image(input: &mut JsonScanner<'_>, shape: &Shape) -> Option<Option<Row>> {
-    if input.expect("null").is_some() {
-        return Some(None);
-    }
-    input.expect("{")?;
+fn row(input: &mut JsonScanner<'_>, shape: &Shape) -> Option<Row> {
     let mut row = shape.empty_row();
-    for guess in 0.. {
-        let column = shape.column_of(input.text()?, guess).ok()?;
-        let cell = input.after(":", cell)?;
+    let mut guess = 0;
+    input.object(|input, name| {
+        let column = shape.column_of(name, guess).ok()?;
+        let cell = Cell::read::<Text>(input)?;
         if let Some(at) = column {
             row[at] = cell;
         }
-        if input.expect(",").is_none() {
-            break;
-        }
-    }
-    input.expect("}").map(|()| Some(row))
-}
-
-/// Reads a value that is neither an array nor an object.
-#[inline]
-fn cell(input: &mut JsonScanner<'_>) -> Option<Cell<Text>> {
-    match input.0.as_bytes().first()? {
-        b'"' => input.text().map(Text::new).or_else(|| unescaped(input)).map(Cell::Text),
-        b'n' => input.expect("null").map(|()| Cell::Null),
-        _ => {
-            let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
-            let word = input.take(input.0.bytes().take_while(is_part).count())?;
-            let is_integer = matches!(word.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit));
-            (is_integer || serde_json::from_str::<&RawValue>(word).is_ok())
-                .then(|| Cell::Text(word.into()))
-        }
-    }
-}
-
-/// Reads a string that has only the common escape sequences.
-fn unescaped(input: &mut JsonScanner<'_>) -> Option<Text> {
-    let mut text = Text::default();
-    input.expect("\"")?;
-    loop {
-        let length = input.0.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
-        text.push_str(input.take(length)?);
-        if input.expect("\"").is_some() {
-            return Some(text);
-        }
-        text.push_str(match input.take(2)? {
-            r#"\""# => "\"",
-            r"\\" => "\\",
-            r"\n" => "\n",
-            r"\r" => "\r",
-            r"\t" => "\t",
-            _ => return None,
-        });
-    }
+        guess += 1;
+        Some(())
+    })?;
+    Some(row)
 }
 
 #[cfg(test)]

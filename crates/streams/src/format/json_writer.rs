@@ -1,7 +1,7 @@
 //! Writes JSON objects member by member. Values from the log are copied as text, so that numbers do
 //! not lose precision in a conversion to floating point.
 
-use highwater_connector::Json;
+use highwater_connector::json_string::{self, Escapes};
 use serde::Serialize;
 
 /// A writer that appends one JSON object to a buffer, member by member.
@@ -85,15 +85,13 @@ impl<'a> ObjectWriter<'a> {
 
 #[inline]
 pub(super) fn write_text(out: &mut Vec<u8>, text: &str) {
-    if Json::is_plain(text) { write_quoted(out, text) } else { write_json(out, text) }
+    json_string::write(out, text, Escapes::Serde);
 }
 
 /// Writes a string that is known to need no escaping.
 #[inline]
 pub(super) fn write_quoted(out: &mut Vec<u8>, text: &str) {
-    out.push(b'"');
-    out.extend_from_slice(text.as_bytes());
-    out.push(b'"');
+    json_string::write_plain(out, &[text]);
 }
 
 /// Serializes a value into `out`. This cannot fail for strings, numbers and booleans.
