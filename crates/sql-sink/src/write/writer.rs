@@ -8,7 +8,7 @@ use highwater_destination::{Destination, Reporter, Round, Traffic, Written};
 use tokio::sync::watch;
 
 use super::apply::{Applier, untolerated};
-use super::status::Status;
+use super::status::{Counts, Status};
 use super::waiting::Waiting;
 use super::{Entry, Item};
 use crate::error::{Result, code, retry};
@@ -92,9 +92,13 @@ impl Writer {
         Ok(())
     }
 
-    fn report_waiting_rows(&self) {
+    /// Publishes the newly committed counts, and the rows that still wait.
+    fn report_rows(&self, committed: Counts) {
         let rows = self.applier.waiting.as_ref().and_then(Waiting::summary);
-        self.report(|status| status.waiting_rows = rows);
+        self.report(|status| {
+            status.counts += committed;
+            status.waiting_rows = rows;
+        });
     }
 
     /// Looks for target tables that somebody has dropped and created again, at most once per
@@ -169,7 +173,7 @@ impl Destination for Writer {
             self.applier.reject_abandoned_rows(partition).await?;
         }
         self.applier.load_waiting().await?;
-        self.report_waiting_rows();
+        self.report_rows(Counts::default());
         Ok(())
     }
 
@@ -266,11 +270,10 @@ impl Destination for Writer {
             stored.push((partition, &*checkpoint));
         }
         let counts = self.applier.commit(&stored).await?;
-        self.report_waiting_rows();
         if self.applier.target.has_new_defects {
             self.report_defects().await?;
         }
-        self.report(|status| status.counts += counts);
+        self.report_rows(counts);
         self.checkpoints
             .iter_mut()
             .filter(|(at, _)| changed.contains(at))
