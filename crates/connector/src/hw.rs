@@ -8,7 +8,7 @@ use serde::Deserialize;
 #[cfg(test)]
 use serde::Serialize;
 
-use crate::{Generation, Json, JsonScanner};
+use crate::{Generation, Json, JsonScanner, ValueFormat};
 
 /// Name of the record header that holds an encoded [`Hw`].
 pub const HW_HEADER: &str = "hw";
@@ -152,6 +152,8 @@ fn scan(mut input: JsonScanner<'_>) -> Option<Hw> {
         count: input.after(",\"n\":", JsonScanner::number),
         repeats_from_us: input.after(",\"rf\":", JsonScanner::number),
     };
+    // `ValueFormat::of_header` reads this member.
+    input.after(",\"vf\":", text);
     (input.0 == "}").then_some(hw)
 }
 
@@ -166,6 +168,11 @@ impl Hw {
 
     /// Appends the header's bytes to `out`.
     pub fn write(&self, out: &mut impl BufMut) {
+        self.write_with(None, out);
+    }
+
+    /// Appends the header's bytes to `out`, with the format of the record's values as the field `vf`.
+    pub fn write_with(&self, format: Option<ValueFormat>, out: &mut impl BufMut) {
         put_number(out, "{\"v\":", Some(VERSION));
         out.put_slice(b",\"g\":\"");
         out.put_slice(&self.generation.digits());
@@ -179,7 +186,7 @@ impl Hw {
         put_text(out, ",\"xid\":", self.xid.as_deref());
         put_number(out, ",\"n\":", self.count);
         put_number(out, ",\"rf\":", self.repeats_from_us);
-        out.put_slice(b"}");
+        out.put_slice(format.map_or("}", ValueFormat::header_end).as_bytes());
     }
 
     /// Decodes a header.
@@ -344,7 +351,7 @@ mod tests {
 
     #[test]
     fn typical_header_is_read_by_the_fast_scanner() {
-        let text = r#"{"v":1,"g":"00000000000000a1","lane":"pg","pos":"0/1A","i":0,"part":2,"ct":17,"tv":1,"xid":"9","n":10,"rf":5}"#;
+        let text = r#"{"v":1,"g":"00000000000000a1","lane":"pg","pos":"0/1A","i":0,"part":2,"ct":17,"tv":1,"xid":"9","n":10,"rf":5,"vf":"source"}"#;
         assert_eq!(scan(JsonScanner(text)), Some(Hw::parse(text.as_bytes()).unwrap()));
     }
 

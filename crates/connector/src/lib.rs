@@ -58,6 +58,7 @@ mod table;
 mod tail;
 mod translation;
 mod url;
+mod value_format;
 
 pub use allowed_paths::{AllowedPaths, identity};
 pub use dialect::Dialect;
@@ -110,6 +111,7 @@ pub use table::{
 pub use tail::{TAIL_HEADER, Tail, TailEntry};
 pub use translation::{PropertyOutcome, Translated, Translation};
 pub use url::{FindingCause, SourceKind, UrlForm, UrlSettings, name_pattern, wildcard_pattern};
+pub use value_format::ValueFormat;
 
 // Former names.
 #[doc(hidden)]

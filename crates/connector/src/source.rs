@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, MovePlan,
     MoveTarget, OperatorAction, Outcome, Position, Problem, SideTopics, SourceItem, SourceOffset,
-    SourcePartition, StaleTable, TableDescription, UrlForm,
+    SourcePartition, StaleTable, TableDescription, UrlForm, ValueFormat,
 };
 
 /// The topics that a source writes its records to.
@@ -590,6 +590,12 @@ pub trait SourceTask: Send {
     /// Closes the connection. It is also called after an error, including one from `start`. Must
     /// not confirm a position to the source that is not stored.
     async fn stop(&mut self);
+
+    /// Returns the format of the task's column values, which the worker states in each `hw` header.
+    /// The worker calls this once, before [`Self::start`]. The default states no format.
+    fn value_format(&self) -> Option<ValueFormat> {
+        None
+    }
 
     /// Returns true if the task will produce no more records until its latest position has been
     /// stored and passed to [`Self::committed`].

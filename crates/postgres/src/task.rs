@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::encode::value_format;
 use highwater_cdc::source::Status;
 use highwater_connector::{
     ConnectorError, Fact, Hold, Position, SourceItem, SourceTask, StaleTable, Start, TaskStore,
+    ValueFormat,
 };
 use tokio::time::Instant;
 
@@ -248,6 +250,10 @@ impl SourceTask for PostgresTask {
 
     fn awaits_commit(&self) -> bool {
         matches!(&self.phase, Phase::Streaming(stream) if stream.awaits_commit())
+    }
+
+    fn value_format(&self) -> Option<ValueFormat> {
+        Some(value_format(self.settings.modes.as_ref()))
     }
 
     fn activity(&self) -> String {

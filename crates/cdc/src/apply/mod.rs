@@ -20,6 +20,6 @@ pub use column_type::{ColumnType, dialect_of, split_type};
 pub use history::{HISTORY_COLUMNS, HistoryEntry};
 pub use number::significant;
 pub use partition::{PartitionState, PositionLost};
-pub use record::{Descriptions, ROW_ID, has_source_text, row_id};
+pub use record::{Descriptions, ROW_ID, has_source_text, is_source_envelope, row_id};
 pub use row::{Cell, Images, InvalidImage, Members, decode_binary, join_keys, key_text};
 pub use sql_type::SqlType;

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use highwater_connector::{
-    ColumnStates, HW_HEADER, Hw, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER, contained_name,
-    qualified_name,
+    ColumnStates, HW_HEADER, Hw, NEW_KEY_HEADER, OLD_KEY_HEADER, STATES_HEADER, ValueFormat,
+    contained_name, qualified_name,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -145,6 +145,13 @@ pub fn hw_header(headers: &[(String, Bytes)]) -> Option<Hw> {
     Hw::decode(header(headers, HW_HEADER)?).ok()
 }
 
+/// Returns the format of column values that a record's `hw` header states, if any.
+#[inline]
+pub fn stated_format(headers: &[(String, Bytes)]) -> Option<ValueFormat> {
+    ValueFormat::of_header(header(headers, HW_HEADER)?)
+}
+
+#[inline]
 fn header<'a>(headers: &'a [(String, Bytes)], name: &str) -> Option<&'a [u8]> {
     headers.iter().find(|(header, _)| header == name).map(|(_, value)| &value[..])
 }
@@ -166,6 +173,22 @@ impl<'a> ChangeEvent<'a> {
         let hw =
             header(headers, HW_HEADER).ok_or_else(|| fault("header hw is missing".to_owned()))?;
         let hw = Hw::decode(hw).map_err(|error| fault(error.to_string()))?;
+        Self::decode_with(hw, offset, key, value, headers)
+    }
+
+    /// Decodes a change event whose `hw` header the caller has already parsed.
+    ///
+    /// # Errors
+    /// If another header is unreadable, or the value is not a change event.
+    #[inline]
+    pub fn decode_with(
+        hw: Hw,
+        offset: i64,
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: &'a [(String, Bytes)],
+    ) -> Result<Self, DecodeError> {
+        let fault = |detail: String| DecodeError { offset, detail };
         let states = match header(headers, STATES_HEADER) {
             Some(header) => ColumnStates::decode(header)
                 .map_err(|error| fault(format!("header hw.states: {error}")))?,

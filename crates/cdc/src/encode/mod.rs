@@ -15,7 +15,7 @@ mod modes;
 pub(crate) mod temporal;
 mod values;
 
-use highwater_connector::ColumnStates;
+use highwater_connector::{ColumnStates, ValueFormat};
 use highwater_data::Type;
 
 use crate::change::{Change, Row, SourceFields, ValueError};
@@ -43,6 +43,11 @@ pub struct Format {
     /// The configured Debezium formats for decimals, times and other values. `None` keeps each
     /// value as the database's text.
     pub modes: Option<ValueModes>,
+}
+
+/// Returns the format in which the encoders write column values under [`Format::modes`].
+pub const fn value_format(modes: Option<&ValueModes>) -> ValueFormat {
+    if modes.is_some() { ValueFormat::Debezium } else { ValueFormat::Source }
 }
 
 /// An encoder of record keys and values. [`JsonEncoder`] produces JSON bytes, and [`ValuesEncoder`]

@@ -1,8 +1,8 @@
 //! Writes batches to the lake, and commits it. Every call blocks.
 
-use highwater_cdc::apply::{Applied, has_source_text};
-use highwater_cdc::decode::{ChangeEvent, DedupState, Operation};
-use highwater_connector::LogRecord;
+use highwater_cdc::apply::{Applied, is_source_envelope};
+use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, hw_header, stated_format};
+use highwater_connector::{Hw, LogRecord};
 use highwater_destination::{Entry, Reporter, Written};
 
 use super::apply::Applier;
@@ -48,12 +48,14 @@ impl Writer {
             self.has_begun = true;
         }
         let mut has_snapshot_end = false;
-        for (at, Entry { record, item, .. }) in entries.iter().enumerate() {
+        for (at, Entry { record, hw, item, .. }) in entries.iter_mut().enumerate() {
             if let Item::Apply { starts_generation } = *item {
                 if starts_generation {
                     self.applier.forget_descriptions();
                 }
-                if let written @ Written::Until(_) = self.apply(record, &mut has_snapshot_end)? {
+                if let written @ Written::Until(_) =
+                    self.apply(record, hw, &mut has_snapshot_end)?
+                {
                     entries.truncate(at);
                     return Ok(Outcome { entries, written, has_snapshot_end });
                 }
@@ -64,22 +66,38 @@ impl Writer {
         Ok(Outcome { entries, written: Written::All, has_snapshot_end })
     }
 
-    fn apply(&mut self, record: &LogRecord, has_snapshot_end: &mut bool) -> Result<Written> {
+    /// Applies a record. `hw` moves into the event and back, because the checkpoint needs it and a
+    /// copy would allocate.
+    fn apply(
+        &mut self,
+        record: &LogRecord,
+        hw: &mut Option<Hw>,
+        has_snapshot_end: &mut bool,
+    ) -> Result<Written> {
         let LogRecord { from, offset, key, value, headers, .. } = record;
         let foreign = || {
             not_a_trail(format!(
                 "the record at offset {offset} of {from} is not a trail record in the default format"
             ))
         };
-        let event = match ChangeEvent::decode(*offset, key.as_deref(), value.as_deref(), headers) {
+        let (key, value) = (key.as_deref(), value.as_deref());
+        let decoded = match hw.take() {
+            Some(hw) => ChangeEvent::decode_with(hw, *offset, key, value, headers),
+            // This reports why the header is unreadable.
+            None => ChangeEvent::decode(*offset, key, value, headers),
+        };
+        let event = match decoded {
             Ok(event) => event,
             Err(_) if !self.is_trail => return Err(foreign()),
             Err(error) => {
+                *hw = hw_header(headers);
                 self.applier.reject(record, None, bad_record(error.detail))?;
                 return Ok(Written::All);
             }
         };
-        if event.server() != Some(&from.topic) || !value.as_deref().is_some_and(has_source_text) {
+        let is_default_format =
+            value.is_some_and(|it| is_source_envelope(stated_format(headers), it));
+        if event.server() != Some(&from.topic) || !is_default_format {
             return Err(foreign());
         }
         self.is_trail = true;
@@ -93,6 +111,7 @@ impl Writer {
             outcome => outcome?,
         }
         *has_snapshot_end |= event.operation == Operation::SnapshotEnd;
+        *hw = Some(event.hw);
         Ok(Written::All)
     }
 

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::encode::value_format;
 use highwater_connector::{
     ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, StaleTable, Start,
-    TaskStore,
+    TaskStore, ValueFormat,
 };
 use tokio::time::timeout;
 
@@ -158,6 +159,10 @@ impl SourceTask for OracleTask {
         if let Some(engine) = self.engine.take() {
             engine.end(self.settings.shutdown_timeout).await;
         }
+    }
+
+    fn value_format(&self) -> Option<ValueFormat> {
+        Some(value_format(self.settings.debezium.modes.as_ref()))
     }
 
     fn activity(&self) -> String {

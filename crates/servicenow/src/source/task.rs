@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_connector::{
     Config, ConnectorError, Fact, Finding, Position, SourceItem, SourceTask, Start, TaskStore,
+    ValueFormat,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -287,6 +288,10 @@ impl SourceTask for TableTask {
             }
             self.instances.warnings.lock().remove(&self.name());
         }
+    }
+
+    fn value_format(&self) -> Option<ValueFormat> {
+        Some(ValueFormat::Source)
     }
 
     fn activity(&self) -> String {

@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use highwater_cdc::apply::has_source_text;
-use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::apply::is_source_envelope;
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns, stated_format};
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
     ColumnStates, HW_HEADER, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER, OLD_KEY_HEADER,
-    STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value,
+    STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
 };
 
 use super::action::{action, remove_placeholders};
@@ -59,14 +59,13 @@ impl Decoder {
     /// bytes without a Kafka Connect converter.
     pub(crate) fn reads_raw(record: &LogRecord) -> bool {
         let is_plain = |key: &[u8]| key_columns(key).is_some_and(|it| it.get().len() == key.len());
-        header(record, HW_HEADER).is_some()
-            && !record
-                .value
-                .as_ref()
-                .or(record.key.as_ref())
-                .is_some_and(|json| has_schema_id(json))
+        let Some(hw) = header(record, HW_HEADER) else { return false };
+        !record.value.as_ref().or(record.key.as_ref()).is_some_and(|json| has_schema_id(json))
             && match &record.value {
-                Some(value) => has_source_text(value) || trail::is_table_event(value),
+                Some(value) => {
+                    is_source_envelope(ValueFormat::of_header(hw), value)
+                        || trail::is_table_event(value)
+                }
                 None => record.key.as_deref().is_some_and(is_plain),
             }
     }
@@ -133,10 +132,8 @@ impl Decoder {
         let mut event = ChangeEvent::decode(*offset, key.as_deref(), Some(value), headers)
             .map_err(|error| unreadable(error.detail))?;
         let is_trail = event.server() == Some(&from.topic);
-        let read = self
-            .trail
-            .read((settings, context), &record.topic, &mut event, is_trail, value)
-            .await?;
+        let read =
+            self.trail.read((settings, context), record, &mut event, is_trail, value).await?;
         // The snapshot that follows has the effect of those changes.
         if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
             return Ok(Event { shape: read.shape.bare(), operation: Operation::Ddl, ..read });
@@ -174,7 +171,12 @@ impl Decoder {
 fn own_format(record: &SinkRecord) -> Option<bytes::Bytes> {
     let value = &record.value.value;
     let has_rows = matches!(envelope_op(value)?, "c" | "r" | "u" | "d");
-    if has_rows && member(value, "ts_ns").is_some() {
+    let has_source_values = match stated_format(&record.original.headers) {
+        Some(format) => format == ValueFormat::Source,
+        // Releases up to 0.3.0 state no format, and write this field only with Debezium's.
+        None => member(value, "ts_ns").is_none(),
+    };
+    if has_rows && !has_source_values {
         return None;
     }
     json(record.value.schema.as_ref(), value)

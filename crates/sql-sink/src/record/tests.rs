@@ -1,4 +1,4 @@
-//! Tests that the record decoders do not panic on any input.
+//! Tests that the record decoders follow the stated value format, and do not panic on any input.
 
 use std::sync::Arc;
 
@@ -160,6 +160,10 @@ fn converted(original: LogRecord) -> Option<SinkRecord> {
     if Decoder::reads_raw(&original) {
         return Some(SinkRecord::raw(original));
     }
+    as_values(original)
+}
+
+fn as_values(original: LogRecord) -> Option<SinkRecord> {
     let read = |bytes: Option<&[u8]>| {
         let schemas_enable =
             bytes.is_some_and(|it| memchr::memmem::find(it, b"\"payload\"").is_some());
@@ -175,6 +179,50 @@ fn converted(original: LogRecord) -> Option<SinkRecord> {
         value,
         headers: Vec::new(),
     })
+}
+
+/// Returns an insert whose `hw` header and envelope end with the given members.
+fn insert(header_end: &str, envelope_end: &str) -> LogRecord {
+    let hw = format!(r#"{{"v":1,"g":"0000000000000001","pos":"1","i":0,"tv":1{header_end}}}"#);
+    let source = r#"{"connector":"postgresql","name":"n","schema":"s","table":"t"}"#;
+    let value = format!(
+        r#"{{"before":null,"after":{{"id":1,"a":"ts_ns"}},"source":{source},"op":"c"{envelope_end}}}"#
+    );
+    LogRecord {
+        from: TopicPartition::new("n", 0),
+        offset: 0,
+        timestamp: 0,
+        key: Some(r#"{"id":1}"#.into()),
+        value: Some(value.into()),
+        headers: vec![("hw".to_owned(), hw.into())],
+    }
+}
+
+#[test]
+fn each_record_of_a_mixed_trail_is_read_in_its_own_format() {
+    let settings = settings(&[]);
+    let mut decoder = Decoder::default();
+    let mut shape_of = |record: SinkRecord| {
+        let hw = hw_header(&record.original.headers);
+        let decoded = decoder.decode((&settings, &Log), &record, hw.as_ref()).now_or_never();
+        decoded.unwrap().unwrap().change.unwrap().shape
+    };
+    let described = shape_of(SinkRecord::raw(insert("", "")));
+    for (header_end, envelope_end, is_source) in [
+        (r#","vf":"source""#, "", true),
+        (r#","vf":"source""#, r#","ts_ns":1"#, true),
+        (r#","vf":"debezium""#, "", false),
+        ("", r#","ts_ns":1"#, false),
+        ("", "", true),
+    ] {
+        let record = insert(header_end, envelope_end);
+        assert_eq!(Decoder::reads_raw(&record), is_source, "{record:?}");
+        // A sink with transforms receives Connect values in either format.
+        for received in [converted(record.clone()), as_values(record.clone())] {
+            let is_same_shape = Arc::ptr_eq(&shape_of(received.unwrap()), &described);
+            assert_eq!(is_same_shape, is_source, "{record:?}");
+        }
+    }
 }
 
 proptest! {

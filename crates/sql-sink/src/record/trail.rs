@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::{
-    Cell as ImageCell, Descriptions, Members, decode_binary, has_source_text, row_id,
+    Cell as ImageCell, Descriptions, Members, decode_binary, is_source_envelope, row_id,
 };
-use highwater_cdc::decode::{ChangeEvent, Operation, key_columns};
-use highwater_connector::{SinkContext, TableKey, schema_topic};
+use highwater_cdc::decode::{ChangeEvent, Operation, key_columns, stated_format};
+use highwater_connector::{SinkContext, SinkRecord, TableKey, schema_topic};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
@@ -57,17 +57,18 @@ impl TrailReader {
     pub(super) async fn read(
         &mut self,
         (settings, context): (&Settings, &dyn SinkContext),
-        topic: &Arc<str>,
+        record: &SinkRecord,
         event: &mut ChangeEvent<'_>,
         is_trail: bool,
         value: &[u8],
     ) -> Result<Event> {
         let row_id = row_id(event);
-        let version = event.hw.table_version.filter(|_| has_source_text(value));
+        let format = stated_format(&record.original.headers);
+        let version = event.hw.table_version.filter(|_| is_source_envelope(format, value));
         let table = event.table.take().unwrap_or_default();
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
         let key = ShapeKey {
-            topic: Arc::clone(topic),
+            topic: Arc::clone(&record.topic),
             table,
             version,
             has_row_id: row_id.is_some(),

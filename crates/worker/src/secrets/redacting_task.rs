@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use highwater_connector::{
     Attempt, Begin, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt, SideTopics,
     SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord, SinkTask, SourceItem,
-    SourceTask, StaleTable, Start, TableDescription, TaskStore, TopicPartition,
+    SourceTask, StaleTable, Start, TableDescription, TaskStore, TopicPartition, ValueFormat,
 };
 
 use super::redact::Redactor;
@@ -62,6 +62,10 @@ impl SourceTask for Redacting<Box<dyn SourceTask>> {
 
     async fn stop(&mut self) {
         self.inner.stop().await;
+    }
+
+    fn value_format(&self) -> Option<ValueFormat> {
+        self.inner.value_format()
     }
 
     fn activity(&self) -> String {

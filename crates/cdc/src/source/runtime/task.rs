@@ -8,11 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_connector::{
     ConnectorError, Fact, Position, SkippedRow, SourceItem, SourceOffset, SourceTask, StaleTable,
-    Start, TaskStore,
+    Start, TaskStore, ValueFormat,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{Context, DatabaseSource, StoredOffset, driver};
+use crate::encode::value_format;
 use crate::source::{Result, SourceSettings, Status};
 use crate::task::Background;
 
@@ -171,6 +172,10 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
 
     async fn stop(&mut self) {
         self.phase = Phase::Closed;
+    }
+
+    fn value_format(&self) -> Option<ValueFormat> {
+        Some(value_format(S::format(&self.settings).modes.as_ref()))
     }
 
     fn activity(&self) -> String {

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_connector::text::row_data;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER,
-    SourceRecord,
+    SourceRecord, ValueFormat,
 };
 use highwater_kafka::OutgoingRecord;
 
@@ -46,6 +46,8 @@ pub(crate) type Prepared = (OutgoingRecord, Option<Hw>, Arc<dyn Position>);
 pub(crate) struct HeaderBuffers {
     list: Vec<(Cow<'static, str>, Bytes)>,
     hw: BytesMut,
+    /// The format that each `hw` header states.
+    pub(super) value_format: Option<ValueFormat>,
 }
 
 impl HeaderBuffers {
@@ -56,9 +58,7 @@ impl HeaderBuffers {
             record;
         let mut headers = std::mem::take(&mut self.list);
         if let Some(hw) = &hw {
-            self.hw.reserve(USUAL_HW_BYTES);
-            hw.write(&mut self.hw);
-            headers.push((HW_HEADER.into(), self.hw.split().freeze()));
+            headers.push(self.hw(hw));
         }
         if !states.is_empty() {
             headers.push((STATES_HEADER.into(), Bytes::from(states.encode())));
@@ -68,6 +68,14 @@ impl HeaderBuffers {
         }
         headers.extend(record.headers.into_iter().map(|(name, value)| (name.into(), value)));
         (OutgoingRecord { topic, partition, key, value, headers }, hw, position)
+    }
+
+    /// Encodes a record's `hw` header.
+    #[inline]
+    pub(super) fn hw(&mut self, hw: &Hw) -> (Cow<'static, str>, Bytes) {
+        self.hw.reserve(USUAL_HW_BYTES);
+        hw.write_with(self.value_format, &mut self.hw);
+        (HW_HEADER.into(), self.hw.split().freeze())
     }
 
     /// Reclaims the header buffer of a record that was sent.

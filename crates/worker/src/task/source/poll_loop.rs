@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use highwater_connector::text::shell_word;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, HW_HEADER, Hw, Position, RecordKind,
-    RecordValues, Retry, SourceItem, SourceRecord, SourceTask, ValueRecord,
+    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues, Retry,
+    SourceItem, SourceRecord, SourceTask, ValueRecord,
 };
 use highwater_kafka::OutgoingRecord;
 use highwater_transforms::Record;
@@ -200,9 +200,7 @@ impl Running {
         };
         match outgoing {
             Some(mut outgoing) => {
-                outgoing
-                    .headers
-                    .extend(hw.as_ref().map(|hw| (HW_HEADER.into(), hw.encode().into())));
+                outgoing.headers.extend(hw.as_ref().map(|hw| writer.headers.hw(hw)));
                 writer.send_row(outgoing, hw, position).await?;
             }
             None => writer.leave_out(position),

@@ -213,6 +213,7 @@ async fn start(
     });
     let task = pipeline.connector.task(&pipeline.config)?;
     let mut task = redacting_task::source(task, &pipeline.redactor);
+    record_writer.lock().await.headers.value_format = task.value_format();
     let start = Start { offset: start_at.offset, generation: start_at.mark.generation, tables };
     if let Err(error) = task.start(start, store).await {
         task.stop().await;
