@@ -20,7 +20,7 @@ PAGES = os.path.join(REPOSITORY, "docs", "reference", "errors")
 SCREAMING = re.compile(r'"([A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+)"')
 NUMBERED = re.compile(r'"(CDC-\d{4})"')
 # Codes may be one word where they can be nothing else.
-OF_COMMANDS = re.compile(r'(?:CliError|Self)::(?:new|unchanged)\(\s*Exit::\w+,\s*"([A-Z_]+)"')
+OF_COMMANDS = re.compile(r'(?:CommandError|Self)::(?:new|unchanged)\(\s*Exit::\w+,\s*"([A-Z_]+)"')
 CONSTANT = re.compile(r'pub(?:\([a-z]+\))? const \w+: &str =\s*"([A-Z][A-Z0-9_]+)"')
 OF_AN_IO_ERROR = re.compile(r'^\s*_ => "([A-Z]+)",$', re.M)
 SNAKE = re.compile(r'"([a-z]+(?:_[a-z]+)+)"')

@@ -20,7 +20,7 @@ class Codes(unittest.TestCase):
     def test_each_way_to_write_one(self):
         for path, text in {
             "worker/src/task/source/tail_check.rs": 'stop("LOG_BEHIND", what)',
-            "highwater/src/cli/api.rs": 'CliError::new(\n    Exit::Failed,\n    "IO", error)',
+            "highwater/src/cli/api.rs": 'CommandError::new(\n    Exit::Failed,\n    "IO", error)',
             "log/src/error.rs": 'pub(crate) const CONFIG: &str = "CONFIG";',
             "oracle/src/error.rs": 'Self::LogGap => "CDC-2001",',
             "streams/src/api/rest.rs": 'bad_request("body_malformed", what, todo)',

@@ -5,4 +5,3 @@ pub(super) mod operation;
 pub(super) mod principal;
 pub(super) mod resource;
 pub(super) mod role;
-pub(crate) mod sight;

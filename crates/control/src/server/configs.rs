@@ -54,7 +54,7 @@ pub async fn check(
     let path = format!("/connector-plugins/{class}/config/validate?connect={connect}");
     let verdict = api.call(Method::PUT, &path, Some(properties)).await?;
     for warning in items(&verdict["highwater"]["warnings"]) {
-        api.operator().warn(&format!("{}", plain(warning)));
+        api.operator().warn(&plain(warning));
     }
     refused(name, &verdict).map_or(Ok(verdict["highwater"]["findings"].as_array().cloned()), Err)
 }

@@ -210,7 +210,8 @@ fn configuration_reference_matches_the_code() {
     let fresh = with_database_sources(&fresh);
     let sql_sink = highwater_sql_sink::SqlSinkConnector::new();
     let fresh = with_section(&fresh, "sql sink keys", &table(sql_sink.config().keys()));
-    let allowed = highwater_connector::AllowedPaths::new(crate::settings::ALLOWED_PATHS, []);
+    let allowed =
+        highwater_connector::AllowedPaths::new(highwater_control::host::ALLOWED_PATHS, []);
     let source = highwater_file::FileSourceConnector::new(allowed.clone());
     let instances = highwater_servicenow::Instances::new(allowed.clone());
     let reading = highwater_servicenow::ServiceNowSource::new(instances.clone());

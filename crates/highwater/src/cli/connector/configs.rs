@@ -161,6 +161,8 @@ pub(crate) fn read(file: &Path) -> Result<String, CommandError> {
 
 #[cfg(test)]
 mod tests {
+    use highwater_control::error::Exit;
+
     use super::*;
 
     #[test]

@@ -77,7 +77,7 @@ pub(crate) async fn run(api: &Api, arguments: &Import) -> Result<Report, Command
         Some(status) => status,
         None => watch.status().await?,
     };
-    match failure(name, &status, &super::retry_commands(name)) {
+    match failure(name, &status, super::retry_commands(name)) {
         Some(error) => Err(error.after("imported, but ")),
         None => Ok(running(name, created, "imported; it is stopped in Kafka Connect", &status)),
     }
