@@ -1,0 +1,67 @@
+//! The operations that the server runs for the sender of a request.
+
+use highwater_connector::AllowedPaths;
+use highwater_control::operator::Operator as _;
+use highwater_http_sink::AllowedUrls;
+use highwater_pipeline::guided::{Action, Admitted, Outcome, Requester};
+use serde_json::json;
+
+use crate::fake::{PASSWORD, SINK, SOURCE, TARGET, TOKEN, World, finding};
+
+fn request(world: &World) -> Admitted {
+    let variables = json!({ TOKEN: "target-secret", "HOME": "/home/server", "PGPASSFILE": "file" });
+    let destination = json!({ "type": "fake", "url": TARGET, "variables": variables });
+    let request = serde_json::from_value(json!({ "source": SOURCE, "destination": destination }));
+    Admitted::new(request.unwrap(), &world.kinds(), &AllowedPaths::new("allowed", [])).unwrap()
+}
+
+async fn perform(world: &World, action: Action) -> Outcome {
+    let request = request(world);
+    let requester = Requester::of(&request);
+    let api = world.api(&requester);
+    let outcome =
+        action.perform(&api, &requester, &world.kinds(), &AllowedUrls::default(), request).await;
+    assert!(outcome.error.is_none(), "{:?}", outcome.error);
+    outcome
+}
+
+#[test]
+fn a_requester_has_only_the_secrets_of_its_source_and_destination() {
+    let requester = Requester::of(&request(&World::default()));
+    assert_eq!(requester.variable("PGPASSWORD").unwrap(), "source-secret");
+    assert_eq!(requester.variable(TOKEN).unwrap(), "target-secret");
+    for name in ["HOME", "PGPASSFILE", "PATH"] {
+        assert_eq!(requester.variable(name), None, "{name}");
+    }
+    assert!(!requester.can_prompt() && !requester.is_local());
+}
+
+#[tokio::test(start_paused = true)]
+async fn secrets_reach_the_connectors_but_not_the_answer() {
+    let world = World::default();
+    let answer = json!(perform(&world, Action::Create).await.answer);
+    assert_eq!(world.state().connector("shop").config["database.password"], "source-secret");
+    assert_eq!(world.state().connector(SINK).config[PASSWORD], "target-secret");
+    assert!(!answer.to_string().contains("-secret"), "{answer}");
+    let command = answer["command"].as_str().unwrap();
+    assert!(command.contains("postgres://app@source.invalid:5432/shop"), "{command}");
+    assert_eq!(answer["variables"], json!([TOKEN, "PGPASSWORD"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_of_a_busy_source_is_not_a_pass() {
+    let world = World::default();
+    assert!(!perform(&world, Action::Check).await.is_unconfirmed);
+    world.state().source_findings.push(finding("error", "SOURCE_SILENT", &[]));
+    assert!(perform(&world, Action::Check).await.is_unconfirmed);
+    assert!(world.state().connectors.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn notes_are_limited_and_say_so() {
+    let world = World::default();
+    world.state().warnings = (0..300).map(|number| format!("problem {number}")).collect();
+    let Outcome { answer, messages, .. } = perform(&world, Action::Check).await;
+    assert_eq!([answer.notes.len(), messages.len()], [201; 2]);
+    assert_eq!(answer.notes[200], "Further messages are omitted.");
+}
