@@ -10,7 +10,7 @@
 //!
 //! No rollback is required. After any failure the destination is dropped, and the next task claims
 //! the checkpoints again. [`conformance`] has the scenarios that every sink must pass, and
-//! `tests/destination/memory.rs` is a complete example.
+//! `testing/examples/json-destination` is a complete example.
 //!
 //! ```
 //! use highwater_connector::SinkTask;
@@ -22,6 +22,8 @@
 //! }
 //! ```
 
+mod change;
+mod checkpoint;
 pub mod conformance;
 mod destination;
 mod entry;
@@ -35,6 +37,8 @@ mod store;
 mod task;
 mod writer;
 
+pub use change::{Change, ChangeReader};
+pub use checkpoint::StoredCheckpoint;
 pub use destination::{Destination, Traffic, Written};
 pub use entry::Entry;
 pub use policy::CommitPolicy;

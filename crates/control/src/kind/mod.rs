@@ -8,6 +8,7 @@ mod cutover;
 mod description;
 mod draft;
 mod form;
+mod location;
 mod registry;
 mod target;
 mod verifier;
@@ -26,6 +27,7 @@ pub use cutover::{CUTOVER_REFUSED, CutoverLog, CutoverTarget, Marker, Phase, Rej
 pub use description::{Naming, Place, Settings, dotted, literal_setting, origin, setting};
 pub use draft::{Draft, REJECTED, ReplicateOptions, SchemaLevel, name_taken, rejected};
 pub use form::{DestinationRequest, Field, Form};
+pub use location::Location;
 pub use registry::Kinds;
 pub use target::{SinkMatch, Target};
 pub use verifier::{Comparison, INCOMPLETE, SourceTables, Verifier, VerifyOptions, recheck_for};
