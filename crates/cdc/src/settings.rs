@@ -1,8 +1,9 @@
 //! Settings that the database sources share, such as topic names, routing and skipped operations.
 
+use highwater_connector::remedy::Action;
 use highwater_connector::{
-    CONNECTOR_NAME, Config, ConfigKey, Importance, KeyType, Retention, Routing, SideTopic, Topics,
-    Writers, keys, schema_topic,
+    Config, ConfigKey, Importance, KeyType, Retention, Routing, SideTopic, Topics, Writers, keys,
+    schema_topic,
 };
 
 use crate::debezium::Options;
@@ -16,9 +17,9 @@ pub fn raise_record_limit(topic: &str, size: usize) -> String {
     // The size excludes headers and the batch, and may have been measured before encoding.
     let limit = size + size / 8 + 4_096;
     format!(
-        "to deliver the row: highwater topic set {topic} max.message.bytes={}; highwater connector patch \
-         {CONNECTOR_NAME} {RECORD_LIMIT}={limit}",
-        limit + 1_024
+        "to deliver the row: {raise}; {patch}",
+        raise = Action::set_topic(topic, "max.message.bytes", limit + 1_024),
+        patch = Action::set(RECORD_LIMIT, limit)
     )
 }
 

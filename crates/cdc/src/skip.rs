@@ -5,8 +5,8 @@
 
 use std::fmt::{self, Write as _};
 
-use highwater_connector::text::{row_data, shell_word};
-use highwater_connector::{CONNECTOR_NAME, ConfigKey, Hw, Importance, KeyType, Problem};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ConfigKey, Hw, Importance, KeyType, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -84,11 +84,8 @@ impl RowId {
     /// The ID in the text is marked as sensitive row data, because it could be used to confirm a
     /// guess of the row's key.
     pub fn remedy(&self, code: &str) -> String {
-        format!(
-            "to skip only this row: highwater connector skip {CONNECTOR_NAME} --row {} --reason {}",
-            row_data(&self.0),
-            shell_word(&format!("stopped the task with {code}"))
-        )
+        let reason = format!("stopped the task with {code}");
+        format!("to skip only this row: {}", Action::Skip { row: self.0.clone(), reason })
     }
 }
 

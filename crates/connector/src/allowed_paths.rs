@@ -26,9 +26,21 @@ impl AllowedPaths {
     /// Returns `PermissionDenied`, naming the setting, for a path outside those directories, or the
     /// operating system's error.
     pub fn resolve(&self, path: &Path) -> Result<PathBuf> {
+        self.resolve_if(path, |place, folder| place.starts_with(folder) && place != folder)
+    }
+
+    /// Resolves a directory, which may also be one of the allowed directories itself.
+    ///
+    /// # Errors
+    /// Fails as [`Self::resolve`] does.
+    pub fn resolve_folder(&self, path: &Path) -> Result<PathBuf> {
+        self.resolve_if(path, |place, folder| place.starts_with(folder))
+    }
+
+    fn resolve_if(&self, path: &Path, is_inside: fn(&Path, &Path) -> bool) -> Result<PathBuf> {
         let place = real(&std::path::absolute(crate::files::expand_home(path))?)?;
         let mut folders = self.folders.iter().filter_map(|folder| folder.canonicalize().ok());
-        if folders.any(|folder| place.starts_with(&folder) && place != folder) {
+        if folders.any(|folder| is_inside(&place, &folder)) {
             return Ok(place);
         }
         Err(Error::new(ErrorKind::PermissionDenied, self.refusal(path, &place)))

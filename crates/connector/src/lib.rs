@@ -50,6 +50,7 @@ mod offset_move;
 mod operator_action;
 mod path;
 mod record;
+pub mod remedy;
 mod sink;
 mod source;
 mod stale;

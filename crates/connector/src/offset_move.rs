@@ -4,15 +4,14 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::{CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
+use crate::remedy::OffsetEdit;
+use crate::{ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
 
 /// Returns the suggested fix for a connector that cannot resume from its offset: the text `goal`,
 /// followed by the command that plans a new snapshot.
 pub fn start_over_remedy(goal: &str) -> String {
-    format!(
-        "{goal} (this prints the plan and the command that applies it): highwater offsets set \
-         {CONNECTOR_NAME} --to snapshot --dry-run"
-    )
+    let plan = OffsetEdit::start_over().action();
+    format!("{goal} (this prints the plan and the command that applies it): {plan}")
 }
 
 /// The target to which an operator moves a connector's stored offset.

@@ -48,8 +48,8 @@ impl Address {
             Engine::Postgres => {
                 let millis = settings.part("connect.timeout.ms").parse().ok();
                 let timeout = millis.map_or(CONNECT_TIMEOUT, Duration::from_millis);
-                let login = postgres::Login::new(&text, timeout, ANSWER_TIMEOUT);
-                login.map(Self::Postgres).map_err(|problem| problem.replace("database.", ""))
+                let login = postgres::Login::with_key_prefix(&text, "", timeout, ANSWER_TIMEOUT);
+                login.map(Self::Postgres)
             }
             Engine::MySql => {
                 let given = |name: &str| Some(settings.part(name)).filter(|it| !it.is_empty());

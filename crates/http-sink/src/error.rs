@@ -1,7 +1,8 @@
 //! The HTTP sink's errors. Their messages show only the scheme, host and port of the URL, and never
 //! include a response body.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, LogRecord, Problem};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
 use highwater_net::http::StatusCode;
 
 use crate::settings::{MAX_REJECTIONS, RETRIED, SECRETS, URL};
@@ -51,7 +52,8 @@ pub(crate) fn rejects_all(origin: &str, status: StatusCode, count: u64) -> Conne
     );
     let remedy = format!(
         "correct {SECRETS} or http.headers.*; or fix the receiver and restart the connector; or \
-         keep skipping records: highwater connector patch {CONNECTOR_NAME} {MAX_REJECTIONS}=-1"
+         keep skipping records: {patch}",
+        patch = Action::set(MAX_REJECTIONS, "-1")
     );
     stopped(what, remedy).keeping("all records that were not skipped before the task stopped")
 }
@@ -64,8 +66,11 @@ pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
     let what = format!("record {}@{} {why}", record.from, record.offset);
     let remedy = format!(
         "make the receiver accept the record and restart the connector; or move such records to a \
-         dead-letter topic: highwater connector patch {CONNECTOR_NAME} errors.tolerance=all \
-         errors.deadletterqueue.topic.name=http-dead-letters"
+         dead-letter topic: {patch}",
+        patch = Action::set_all(&[
+            ("errors.tolerance", "all"),
+            ("errors.deadletterqueue.topic.name", "http-dead-letters")
+        ])
     );
     ConnectorError::stop("HTTP_SINK_RECORD_REJECTED", ErrorKind::Data, what, remedy)
         .keeping("the record, which is still in its topic")

@@ -8,7 +8,7 @@ use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String as Text};
 use highwater_connector::{Config, ConfigKey, Problem, WorkerOptions, keys};
 use highwater_net::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
-use highwater_net::tls::{ClientConfig, ClientTls, Pem, PemPlace, Verification, rustls};
+use highwater_net::tls::{ClientConfig, ClientTls, Pem, PemPlace, Verification, pem, rustls};
 use highwater_net::{Backoff, Jitter};
 use reqwest::{Method, Url};
 use serde_json::Value;
@@ -318,7 +318,6 @@ fn headers(config: &Config, url: &Url) -> Result<HeaderMap, Problem> {
 }
 
 fn tls(config: &Config, url: &Url) -> Result<ClientConfig, Problem> {
-    let pem = |setting| Some(Pem { setting, place: PemPlace::Text(config.given(setting)?.into()) });
     let keys = [TLS_CA, TLS_CERTIFICATE, TLS_KEY];
     let first_given = keys.into_iter().find(|key| config.given(key).is_some());
     if url.scheme() == "http" {
@@ -330,15 +329,33 @@ fn tls(config: &Config, url: &Url) -> Result<ClientConfig, Problem> {
         return highwater_net::tls::client_config(trust_none, None)
             .map_err(|error| Problem::new(URL, format!("cannot be used: {error}")));
     }
-    let identity = match (pem(TLS_CERTIFICATE), pem(TLS_KEY)) {
+    let suspect = match (config.given(TLS_CERTIFICATE), config.given(TLS_KEY)) {
         (Some(_), None) => return Err(Problem::new(TLS_KEY, "is required with a certificate")),
         (None, Some(_)) => return Err(Problem::new(TLS_CERTIFICATE, "is required with a key")),
-        (certificate, key) => certificate.zip(key),
+        (None, None) => TLS_CA,
+        (Some(chain), Some(key)) => {
+            let [chain, key] = [chain, key].map(|text| text.replace("\\n", "\n").into_bytes());
+            let lacks_key = pem::certificates(&chain).is_ok() && pem::private_key(&key).is_none();
+            if lacks_key { TLS_KEY } else { TLS_CERTIFICATE }
+        }
     };
-    ClientTls { authorities: pem(TLS_CA), identity, verify_host: true }.config().map_err(|why| {
-        let why = why.replace("ssl.truststore.location", TLS_CA);
-        let named = keys.into_iter().find_map(|key| Some((key, why.strip_prefix(key)?.trim())));
-        let (key, why) = named.unwrap_or((TLS_CA, &why));
-        Problem::new(key, why)
+    // The authorities are read first, so they are at fault if they also fail alone.
+    client_config(config, suspect)
+        .or_else(|problem| client_config(config, TLS_CA).and(Err(problem)))
+}
+
+/// Builds the TLS configuration, and attributes a failure to `suspect`. For [`TLS_CA`], the client's
+/// certificate is left out.
+fn client_config(config: &Config, suspect: &'static str) -> Result<ClientConfig, Problem> {
+    let given = |key: &'static str| {
+        // The problem names its own key, so the message must not.
+        let setting = if key == suspect { "" } else { key };
+        Some(Pem { setting, place: PemPlace::Text(config.given(key)?.into()) })
+    };
+    let identity = given(TLS_CERTIFICATE).zip(given(TLS_KEY)).filter(|_| suspect != TLS_CA);
+    let tls = ClientTls { authorities: given(TLS_CA), identity, verify_host: true };
+    tls.config().map_err(|why| match config.given(suspect) {
+        Some(_) => Problem::new(suspect, why.trim()),
+        None => Problem::new(suspect, "is required, because the system trust store cannot be used"),
     })
 }

@@ -2,7 +2,8 @@
 
 use std::{fmt, io};
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, DataError, ErrorKind};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, DataError, ErrorKind};
 use highwater_net::http::causes;
 use parquet::errors::ParquetError;
 
@@ -113,7 +114,7 @@ impl From<Error> for ParquetError {
 impl From<Error> for ConnectorError {
     fn from(error: Error) -> Self {
         let stop = |code, what: String, fix: &str| {
-            let remedy = format!("{fix}, then run: highwater connector restart {CONNECTOR_NAME}");
+            let remedy = format!("{fix}, then run: {RESTART}");
             Self::stop(code, ErrorKind::Sink, what, remedy)
         };
         let error = match error {

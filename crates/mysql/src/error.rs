@@ -1,7 +1,8 @@
 //! The error codes of this connector, and the errors that several parts share.
 
 use highwater_cdc::source::Dialect;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
 pub(crate) use highwater_database::mysql::connection;
 use highwater_database::mysql::reader::Malformed;
 
@@ -44,15 +45,6 @@ pub(crate) const DIALECT: &Dialect = &Dialect {
 
 pub(crate) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
-/// Returns a command line for error messages that stops the connector, runs the `highwater`
-/// subcommand `step`, and resumes the connector.
-pub(crate) fn while_stopped(step: &str) -> String {
-    format!(
-        "highwater connector stop {CONNECTOR_NAME}; highwater {step}; highwater connector resume \
-         {CONNECTOR_NAME}"
-    )
-}
-
 pub(crate) fn start_over() -> String {
     start_over_remedy("start over with a new snapshot")
 }
@@ -66,9 +58,6 @@ pub(crate) fn unreadable(
         code::UNREADABLE,
         ErrorKind::Data,
         format!("the binary log event at {place} cannot be decoded: {why}"),
-        format!(
-            "read it again: highwater connector restart {CONNECTOR_NAME}; if the error remains, {}",
-            start_over()
-        ),
+        format!("read it again: {RESTART}; if the error remains, {}", start_over()),
     )
 }

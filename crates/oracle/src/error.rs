@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use highwater_connector::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::Action;
+use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
 use thiserror::Error;
 
 /// Code of the record that reports changes skipped when an operator moved the offset forward.
@@ -165,8 +166,7 @@ impl From<OracleError> for ConnectorError {
 /// Returns the remedy text that tells the operator to discard the stored position.
 pub(crate) fn start_over() -> String {
     format!(
-        "start over, with a new snapshot if cdc.snapshot.mode takes one: highwater connector stop \
-         {CONNECTOR_NAME}; highwater offsets delete {CONNECTOR_NAME}; highwater connector resume \
-         {CONNECTOR_NAME}"
+        "start over, with a new snapshot if cdc.snapshot.mode takes one: {steps}",
+        steps = Action::DeleteOffsets.while_stopped()
     )
 }

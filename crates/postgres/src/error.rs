@@ -1,7 +1,8 @@
 //! The connector's error codes, and the errors that several modules share.
 
+use highwater_connector::remedy::RESTART;
 use highwater_connector::text::row_data;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
 use highwater_database::postgres::LoginError;
 pub(crate) use highwater_database::postgres::connection;
 use highwater_database::standard_literal;
@@ -252,16 +253,13 @@ impl From<ServerError> for ConnectorError {
                 code::PRIVILEGE,
                 ErrorKind::Source,
                 &format!(
-                    "grant the missing privilege to the user in database.user, then highwater connector \
-                     restart {CONNECTOR_NAME}"
+                    "grant the missing privilege to the user in database.user, then {RESTART}"
                 ),
             ),
             sqlstate::CHARACTER_NOT_IN_REPERTOIRE | sqlstate::UNTRANSLATABLE_CHARACTER => stop(
                 code::VALUE,
                 ErrorKind::Data,
-                &format!(
-                    "fix the value in the table, then highwater connector restart {CONNECTOR_NAME}"
-                ),
+                &format!("fix the value in the table, then {RESTART}"),
             ),
             // All connection limits share this SQLSTATE; only the message names the setting.
             sqlstate::TOO_MANY_CONNECTIONS if message.contains("max_wal_senders") => Self::again(
@@ -276,9 +274,7 @@ impl From<ServerError> for ConnectorError {
             sqlstate::NOT_IN_PREREQUISITE_STATE if message.contains("slot") => stop(
                 code::SLOT_LOST,
                 ErrorKind::Position,
-                &format!(
-                    "highwater connector restart {CONNECTOR_NAME}, which reports the state of the slot"
-                ),
+                &format!("{RESTART}, which reports the state of the slot"),
             ),
             sqlstate::ADMIN_SHUTDOWN | sqlstate::CRASH_SHUTDOWN | sqlstate::CANNOT_CONNECT_NOW => {
                 connection(what)
@@ -289,9 +285,7 @@ impl From<ServerError> for ConnectorError {
             _ => stop(
                 code::STATEMENT,
                 ErrorKind::Source,
-                &format!(
-                    "fix the error that the server reports, then highwater connector restart {CONNECTOR_NAME}"
-                ),
+                &format!("fix the error that the server reports, then {RESTART}"),
             ),
         }
     }

@@ -1,6 +1,6 @@
 //! Errors that stop a task, either temporarily or until an operator intervenes.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Problem, Retry};
+use highwater_connector::{ConnectorError, ErrorKind, Problem, Retry};
 
 use crate::answer::Refusal;
 use crate::clock::Second;
@@ -151,16 +151,6 @@ impl Error {
             _ => error,
         }
     }
-}
-
-/// Returns shell commands for an error message. The commands stop the connector, run `highwater
-/// offsets` with `verb` and `arguments`, and resume the connector.
-pub(crate) fn change_offsets(verb: &str, arguments: &str) -> String {
-    let change = format!("highwater offsets {verb} {CONNECTOR_NAME} {arguments}");
-    format!(
-        "highwater connector stop {CONNECTOR_NAME}; {}; highwater connector resume {CONNECTOR_NAME}",
-        change.trim_end()
-    )
 }
 
 /// Converts a configuration problem into a connector error.

@@ -118,7 +118,7 @@ pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Setting
         return Err(Problem::new(format_key, "must be a table name, which may contain ${topic}"));
     }
     let config = NAME_FORMATS.into_iter().fold(config, |config, key| config.with(key, ""));
-    let mut settings = Settings::new(&config, true).map_err(in_confluents_terms)?;
+    let mut settings = Settings::with_key_names(&config, true, confluents_name)?;
     settings.creates_tables |= config.flag("auto.create");
     settings.adds_columns |= config.flag("auto.evolve");
     let url = DatabaseUrl::parse(config.text("connection.url"));
@@ -128,13 +128,9 @@ pub(crate) fn settings(definition: &ConfigDef, given: &Config) -> Result<Setting
     Ok(settings)
 }
 
-/// Rewrites a configuration problem so that it uses Confluent's key names instead of the SQL
-/// sink's.
-fn in_confluents_terms(problem: Problem) -> Problem {
-    ALIASES.iter().fold(problem, |Problem { key, message }, alias| Problem {
-        key: key.replace(alias.target, alias.name),
-        message: message.replace(alias.target, alias.name),
-    })
+/// Returns Confluent's name for a key of the SQL sink.
+fn confluents_name(key: &'static str) -> &'static str {
+    ALIASES.iter().find(|alias| alias.target == key).map_or(key, |alias| alias.name)
 }
 
 /// Derives table names from topic names, as Confluent's JDBC sink does. The format is split at dots

@@ -4,7 +4,8 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 use highwater_cdc::apply::PositionLost;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_destination::ErrorCodes;
 
 /// The sink's stable error codes. `highwater explain CODE` describes each one.
@@ -122,16 +123,9 @@ pub(crate) fn retry(code: &'static str, what: impl Into<String>) -> SinkError {
     ConnectorError::again(code, ErrorKind::Sink, what).keeping(KEPT).into()
 }
 
-/// Returns the `highwater connector patch` command that changes a setting, for use as an error's
-/// remedy.
-pub(crate) fn patch(setting: &str) -> String {
-    format!("highwater connector patch {CONNECTOR_NAME} {setting}")
-}
-
 /// Returns the error for a record that cannot be read or written. `errors.tolerance` applies to it.
 pub(crate) fn bad_record(what: impl Into<String>) -> SinkError {
-    let remedy =
-        format!("fix the target table, then run highwater connector restart {CONNECTOR_NAME}");
+    let remedy = format!("fix the target table, then run {RESTART}");
     ConnectorError::stop(code::RECORD, ErrorKind::Data, what, remedy).keeping(KEPT).into()
 }
 

@@ -121,8 +121,19 @@ pub(crate) struct Settings {
     pub(crate) batch_size: usize,
 }
 
+/// Returns the name under which the connector's class documents a key.
+type KeyName = fn(&'static str) -> &'static str;
+
 impl Settings {
     pub(crate) fn new(config: &Config, trusts_group: bool) -> Result<Self, Problem> {
+        Self::with_key_names(config, trusts_group, |key| key)
+    }
+
+    pub(crate) fn with_key_names(
+        config: &Config,
+        trusts_group: bool,
+        name: KeyName,
+    ) -> Result<Self, Problem> {
         let (address, schema) = address(config)
             .map_err(|why| Problem::new("connection.url", format!("cannot be used: {why}")))?;
         let list = |key| config.list(key).into_iter().map(str::to_owned).collect();
@@ -188,32 +199,36 @@ impl Settings {
             && settings.write_mode != WriteMode::History;
         settings.defers_unique_checks &=
             settings.write_mode == WriteMode::Mirror && settings.insert_mode == InsertMode::Upsert;
-        settings.contradiction().map_or(Ok(settings), Err)
+        settings.contradiction(name).map_or(Ok(settings), Err)
     }
 
-    fn contradiction(&self) -> Option<Problem> {
+    fn contradiction(&self, name: KeyName) -> Option<Problem> {
+        let mode = name("primary.key.mode");
         let has_row_key = !matches!(self.key_mode, KeyMode::None | KeyMode::Kafka);
         let is_appended = self.write_mode == WriteMode::History;
         let (key, message) = if !self.included.is_empty() && !self.excluded.is_empty() {
-            ("field.exclude.list", "cannot be combined with field.include.list")
+            (
+                "field.exclude.list",
+                format!("cannot be combined with {}", name("field.include.list")),
+            )
         } else if !has_row_key && !self.key_fields.is_empty() {
             (
                 "primary.key.fields",
-                "has no effect unless primary.key.mode is record_key, record_value or record_header",
+                format!("has no effect unless {mode} is record_key, record_value or record_header"),
             )
         } else if self.key_mode == KeyMode::None
             && self.insert_mode != InsertMode::Insert
             && !is_appended
         {
-            ("primary.key.mode", "cannot be none unless insert.mode is insert")
+            ("primary.key.mode", "cannot be none unless insert.mode is insert".to_owned())
         } else if !has_row_key && self.deletes && !is_appended {
-            ("delete.enabled", "must be false if primary.key.mode is none or kafka")
+            ("delete.enabled", format!("must be false if {mode} is none or kafka"))
         } else if self.placeholder.is_empty() {
-            ("unavailable.value.placeholder", "must not be empty")
+            ("unavailable.value.placeholder", "must not be empty".to_owned())
         } else {
             return None;
         };
-        Some(Problem::new(key, message))
+        Some(Problem::new(name(key), message))
     }
 
     /// Returns true if `field.include.list` or `field.exclude.list` is set.

@@ -1,6 +1,7 @@
 //! The error codes of this connector, and the errors that several parts share.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
 
 /// The connector's stable error codes. `highwater explain CODE` describes each one.
 #[expect(missing_docs, reason = "each code has a page in the manual")]
@@ -36,9 +37,7 @@ pub(crate) fn lost_position(code: &'static str, what: String) -> ConnectorError 
 
 /// Returns the error for a missing prerequisite. `sql` holds the statements that fix it.
 pub(crate) fn unprepared(code: &'static str, what: String, sql: Vec<String>) -> ConnectorError {
-    let remedy = format!(
-        "run this as a database administrator: {}; then: highwater connector restart {CONNECTOR_NAME}",
-        sql.join("; ")
-    );
+    let remedy =
+        format!("run this as a database administrator: {}; then: {RESTART}", sql.join("; "));
     ConnectorError::stop(code, ErrorKind::Source, what, remedy).fixed_by(sql)
 }

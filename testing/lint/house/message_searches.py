@@ -22,7 +22,7 @@ TEST_FILE = re.compile(r"[/_](tests|fuzz)(/|\.rs$)")
 TEST_MODULE = re.compile(r"#\[cfg\(test\)\]\s*(?:#\[[^\]]*\]\s*)*(?:pub\S* )?mod \w+ \{")
 SEARCH = re.compile(
     r"\.(?:contains|(?:starts|ends)_with|strip_(?:prefix|suffix)|r?split(?:_once)?"
-    r"|r?find|replacen?|(?:trim_start_|trim_end_)?matches)\(\s*"
+    r"|r?find|r?match_indices|replacen?|(?:trim_start_|trim_end_)?matches)\(\s*"
 )
 MESSAGE = r"(?:what|(?<=[.\"])kept|remedy|do|message|trace|warning|error|cause|reason|why|problem|advice|fix)"
 # A variable, field, method or JSON member with such a name, and any conversions after it.

@@ -2,9 +2,8 @@
 //! source, and the ends of source transactions.
 
 use bytes::Bytes;
-use highwater_connector::{
-    Begin, CONNECTOR_NAME, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition,
-};
+use highwater_connector::remedy::Action;
+use highwater_connector::{Begin, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition};
 
 use super::{Applied, LastRecord};
 use crate::decode::{DedupState, Overlap};
@@ -17,9 +16,9 @@ impl PositionLost {
     /// Returns the error that stops a sink, with the sink's own code.
     pub fn stop(self, code: &'static str) -> ConnectorError {
         let remedy = format!(
-            "apply what the log still has: highwater connector stop {CONNECTOR_NAME}; highwater offsets \
-         delete {CONNECTOR_NAME}; highwater connector resume {CONNECTOR_NAME}. Then request a \
-         snapshot of the source's tables, which repairs the copy"
+            "apply what the log still has: {steps}. Then request a snapshot of the source's \
+             tables, which repairs the copy",
+            steps = Action::DeleteOffsets.while_stopped()
         );
         ConnectorError::stop(code, ErrorKind::Position, self.0, remedy)
     }

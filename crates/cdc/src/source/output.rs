@@ -5,13 +5,14 @@ use std::fmt::{Debug, Display};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, Position, RecordPath, SchemaAndValue, SkippedRow,
     SourceRecord, TableDescription, Type, qualified_name, schema_topic,
 };
 
-use super::{Name, Result, SourceSettings, patch_command};
+use super::{Name, Result, SourceSettings};
 use crate::debezium::side::{self, Notification};
 use crate::decode::TABLE_HEADER;
 use crate::encode::{Encoder as _, Format};
@@ -331,7 +332,7 @@ impl Output {
         let remedy = format!(
             "{fix}; or, {}; or, to skip such rows: {}",
             id.remedy(code),
-            patch_command("errors.tolerance=all")
+            Action::set("errors.tolerance", "all")
         );
         let error = ConnectorError::stop(code, ErrorKind::Data, what, remedy);
         Gap { id, key, error, cause, dead_letter: None }

@@ -1,5 +1,6 @@
 //! The settings that mean the same in every database source.
 
+use highwater_connector::remedy::{Action, OffsetEdit, insert_before};
 use highwater_connector::{
     CONNECTOR_NAME, Config, ConnectorError, ErrorKind, Problem, RecordPath, patterns,
 };
@@ -191,9 +192,9 @@ impl SourceSettings {
         if self.snapshot.reads_data() {
             return error;
         }
-        let plan = format!("highwater offsets set {CONNECTOR_NAME} --to snapshot");
-        let steps = format!("{}; {plan}", patch_command("snapshot.mode=initial"));
-        ConnectorError { remedy: error.remedy.replace(&plan, &steps), ..error }
+        let plan = OffsetEdit::start_over().action();
+        let step = Action::set("snapshot.mode", "initial");
+        ConnectorError { remedy: insert_before(&error.remedy, &plan, &step), ..error }
     }
 }
 
@@ -203,7 +204,8 @@ impl AsRef<Self> for SourceSettings {
     }
 }
 
-/// Returns the command that applies a setting, given as `key=value`.
+/// Returns the command that applies a setting, given as `key=value`. Prefer [`Action::set`], which
+/// quotes the value.
 pub fn patch_command(setting: &str) -> String {
     format!("highwater connector patch {CONNECTOR_NAME} {setting}")
 }

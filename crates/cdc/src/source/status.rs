@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use highwater_connector::text::shell_word;
-use highwater_connector::{CONNECTOR_NAME, Fact, StaleTable};
+use highwater_connector::remedy::Action;
+use highwater_connector::{Fact, StaleTable};
 
 /// The maximum number of warnings shown in a task's status. All warnings are written to the
 /// server's log.
@@ -125,8 +125,7 @@ impl Status {
 
 fn stale_warning(StaleTable { table, reason }: &StaleTable) -> String {
     format!(
-        "{table} is stale: {reason}; consumers' copies are stale until you run: highwater snapshot \
-         {CONNECTOR_NAME} {}",
-        shell_word(table)
+        "{table} is stale: {reason}; consumers' copies are stale until you run: {snapshot}",
+        snapshot = Action::snapshot(table)
     )
 }

@@ -1,9 +1,9 @@
 //! The template filters that show a remedy's commands and buttons. No I/O.
 
+use highwater_connector::remedy::{Command, Kind, Piece, pieces};
 use minijinja::{Environment, HtmlEscape, Value};
 use serde_json::{Value as Json, json};
 
-use super::commands::{self, Command, Kind, Piece};
 use super::offers;
 use crate::render::{value, visible};
 
@@ -13,15 +13,15 @@ pub(crate) fn register(environment: &mut Environment<'_>) {
         Value::from_safe_string(words(&html))
     });
     environment.add_filter("pieces", |remedy: &str| {
-        let piece = |Piece { text, kind }: Piece<'_>| {
+        let piece = |Piece { text, kind, .. }: Piece<'_>| {
             let label = match kind {
-                Kind::Prose => None,
                 Kind::Shell(_) | Kind::Quoted => Some("the command"),
                 Kind::Sql => Some("the SQL"),
+                _ => None,
             };
             json!({ "text": text, "label": label })
         };
-        value(&commands::pieces(remedy).into_iter().map(piece).collect::<Json>())
+        value(&pieces(remedy).into_iter().map(piece).collect::<Json>())
     });
     environment.add_filter("actions", |remedy: &str, code: &str, connector: &str| {
         let actions = offers::of_remedy(connector, code, remedy);

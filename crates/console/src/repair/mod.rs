@@ -1,10 +1,9 @@
 //! The actions that repair a connector, and a webhook's latest attempts.
 //!
-//! `commands` finds the commands in a remedy, `offers` turns them into actions, and `markup` gives
-//! both to the templates. This file shows an action for review, and performs it.
+//! `offers` turns a remedy's actions into buttons, and `markup` gives its commands and buttons to the
+//! templates. This file shows an action for review, and performs it.
 
 mod attempts;
-mod commands;
 pub(super) mod markup;
 mod offers;
 
@@ -13,13 +12,14 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use highwater_access::sees_row_data;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
+use highwater_connector::remedy::Setting;
 use highwater_control::text::{items, plain, segment};
 use serde_json::{Map, Value, json};
 
 use super::Routes;
 use super::connector::{self, connect, own};
 use super::visit::{Failure, Page, Visit};
-use offers::{Action, Move, Setting, page_of};
+use offers::{Button, Move, page_of};
 
 /// The number of stale tables that one action reads again.
 const MAX_STALE_TABLES: usize = 50;
@@ -32,7 +32,7 @@ pub(super) fn routes() -> Routes {
 
 /// An action, and the error or finding whose remedy has it.
 struct Offer {
-    action: Action,
+    action: Button,
     problem: Value,
 }
 
@@ -42,10 +42,10 @@ fn offers_of(name: &str, problem: &Value) -> Vec<Offer> {
     actions.into_iter().map(|action| Offer { action, problem: problem.clone() }).collect()
 }
 
-fn stale_snapshot(connector: &Value) -> Option<Action> {
+fn stale_snapshot(connector: &Value) -> Option<Button> {
     let stale = items(&connector["stale_tables"]).iter().take(MAX_STALE_TABLES);
     let tables: Vec<_> = stale.map(|entry| plain(&entry["table"])).collect();
-    (!tables.is_empty()).then_some(Action::Snapshot { tables })
+    (!tables.is_empty()).then_some(Button::Snapshot { tables })
 }
 
 /// Returns the button that reads a connector's stale tables again, or null if it has none.
@@ -78,7 +78,7 @@ async fn requested(visit: &Visit, connector: &Value) -> Result<Offer, Failure> {
 async fn review(visit: Visit) -> Page {
     let heading = connector::heading(&visit, "status").await?;
     match requested(&visit, &heading["connector"]).await {
-        Ok(Offer { action: Action::Move(planned), .. }) => plan(visit, planned).await,
+        Ok(Offer { action: Button::Move(planned), .. }) => plan(visit, planned).await,
         Ok(offer) => Ok(show(&visit, heading, &offer, None).await),
         Err(failure) => show_status(&visit, failure).await,
     }
@@ -108,7 +108,7 @@ fn object(settings: &[Setting]) -> Value {
 }
 
 async fn show(visit: &Visit, mut data: Value, offer: &Offer, failure: Option<Failure>) -> Response {
-    if let Action::Patch { settings, .. } = &offer.action {
+    if let Button::Patch { settings, .. } = &offer.action {
         data["changes"] = changes(visit, &plain(&data["connector"]["class"]), settings).await;
     }
     data["action"] = offer.action.json(visit.param("name"));
@@ -122,7 +122,7 @@ async fn show(visit: &Visit, mut data: Value, offer: &Offer, failure: Option<Fai
 async fn changes(visit: &Visit, class: &str, settings: &[Setting]) -> Value {
     let config = visit.get(&connect(visit, "config")).await.ok();
     let keys = visit.get_part(&format!("/connector-plugins/{}/config", segment(class))).await;
-    let change = |Setting { key, value }: &Setting| {
+    let change = |Setting { key, value, .. }: &Setting| {
         let definition = items(&keys).iter().find(|definition| definition["name"] == **key);
         json!({
             "key": key,
@@ -143,11 +143,11 @@ async fn perform(visit: Visit) -> Page {
         Err(failure) => return show_status(&visit, failure).await,
     };
     let (result, next) = match &offer.action {
-        Action::Patch { settings, .. } => {
+        Button::Patch { settings, .. } => {
             (patch(&visit, object(settings)).await, "status?repaired=patch")
         }
-        Action::Skip { row, .. } => (skip(&visit, row).await, "status?repaired=skip"),
-        Action::Snapshot { tables } => {
+        Button::Skip { row, .. } => (skip(&visit, row).await, "status?repaired=skip"),
+        Button::Snapshot { tables } => {
             let body = Some(json!({ "tables": tables }));
             (
                 visit.call(Method::POST, &own(&visit, "snapshots"), body).await,

@@ -1,16 +1,17 @@
-//! Decides which actions the console offers for a remedy. No I/O.
+//! Decides which buttons the console offers for a remedy. No I/O.
 //!
 //! A remedy can contain the name of a table, which anybody who can create tables chooses. A command
-//! therefore becomes an action only if it is not quoted, names the connector, and has a form that is
+//! therefore becomes a button only if it is not quoted, names the connector, and has a form that is
 //! on the error code's page. The pages are built into the binary.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::mem::discriminant;
 
+use highwater_connector::remedy::{Action, Command, Kind, OffsetEdit, Setting, actions, pieces};
 use highwater_control::text::segment;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::commands::{self, Command, Kind};
 use crate::error_pages;
 
 /// The number of settings that one remedy links to.
@@ -20,17 +21,11 @@ const MAX_KEYS: usize = 4;
 const OTHER_NAMES: &str = "cleanup. group. highwater. max.message. public. retention. segment. \
     sys. transaction.max. worker.";
 
-/// The keys of errors whose remedy mentions a password without naming its key.
+/// The errors that a wrong password can cause, and whose remedy does not name its key.
 const PASSWORDS: [(&str, &str); 1] = [("CDC-5002", "cdc.database.password")];
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
-pub(super) struct Setting {
-    pub(super) key: String,
-    pub(super) value: String,
-}
-
 /// A move of the position, as the fields of the form that plans it.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize)]
 pub(super) struct Move {
     pub(super) to: String,
     pub(super) partition: Vec<Setting>,
@@ -41,7 +36,7 @@ pub(super) struct Move {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
-pub(super) enum Action {
+pub(super) enum Button {
     Restart,
     Resume,
     Patch {
@@ -68,7 +63,7 @@ pub(super) enum Action {
     },
 }
 
-impl Action {
+impl Button {
     /// Returns the name by which a request refers to the action. A request never carries the action
     /// itself, so a link cannot propose a change that the remedy does not have.
     pub(super) fn id(&self) -> String {
@@ -84,8 +79,10 @@ impl Action {
                     "Use a dead-letter topic".to_owned()
                 }
                 // Before the ellipsis of a button, a number would look truncated.
-                [Setting { key, value }] if value.parse::<i64>().is_ok() => format!("Change {key}"),
-                [Setting { key, value }] => format!("Set {key} to {value}"),
+                [Setting { key, value, .. }] if value.parse::<i64>().is_ok() => {
+                    format!("Change {key}")
+                }
+                [Setting { key, value, .. }] => format!("Set {key} to {value}"),
                 [first, others @ ..] => format!("Set {} and {} more", first.key, others.len()),
                 [] => String::new(),
             },
@@ -136,57 +133,51 @@ pub(super) fn page_of(connector: &str, tab: &str) -> String {
 /// The page of an error code, as the reference for its remedy.
 struct Reference {
     text: &'static str,
-    commands: Vec<Command<'static>>,
+    actions: Vec<Action>,
+    /// The remedy of an invalid configuration names any key, which its page cannot list.
+    has_every_key: bool,
 }
 
 impl Reference {
     fn of(code: &str) -> Self {
         let page = error_pages::all().find(|(name, _)| *name == code);
         let text = page.map_or("", |(_, text)| text);
-        Self { text, commands: commands::on_page(text) }
+        Self { text, actions: actions(text).collect(), has_every_key: code == "CONFIG_INVALID" }
     }
 
-    fn with_verb(&self, verb: &'static str) -> impl Iterator<Item = &Command<'static>> {
-        self.commands.iter().filter(move |command| command.verb == verb)
-    }
-
-    /// Returns true if the page has the command, apart from its names and values.
-    fn has_form(&self, command: &Command<'_>) -> bool {
-        let known: Vec<_> = self.with_verb(command.verb).flat_map(form).collect();
-        self.with_verb(command.verb).next().is_some()
-            && form(command).iter().all(|part| known.contains(part))
+    /// Returns true if the page has the action, apart from its names and values.
+    fn has_form(&self, action: &Action) -> bool {
+        let mut alike = self.actions.iter().filter(|it| discriminant(*it) == discriminant(action));
+        let known: Vec<_> = alike.clone().flat_map(form).collect();
+        alike.next().is_some() && form(action).iter().all(|part| known.contains(part))
     }
 
     /// Returns true if the value is a number, or is the one that the page gives for this key.
-    fn has_value(&self, Setting { key, value }: &Setting) -> bool {
-        let mut known = self.with_verb("connector patch").flat_map(|command| &command.words);
-        let pair = format!("{key}={value}");
-        value.parse::<i64>().is_ok() || !is_placeholder(value) && known.any(|word| *word == pair)
+    fn has_value(&self, setting: &Setting) -> bool {
+        let sets = |action: &Action| matches!(action, Action::Patch(all) if all.contains(setting));
+        setting.value.parse::<i64>().is_ok()
+            || !is_placeholder(&setting.value) && self.actions.iter().any(sets)
     }
 
     fn has_key(&self, key: &str) -> bool {
         let forms =
             [format!("`{key}`"), format!("`{key}="), format!(" {key}="), format!("'{key}=")];
-        forms.iter().any(|form| self.text.contains(form))
+        self.has_every_key || forms.iter().any(|form| self.text.contains(form))
     }
 }
 
-/// Returns the parts of a command that say what it changes. `testing/support/remedy.py` has the same
+/// Returns the parts of an action that say what it changes. `testing/support/remedy.py` has the same
 /// rule, and checks that every remedy's commands are on their page.
-fn form(command: &Command<'_>) -> Vec<String> {
-    let keys = settings(&command.words).into_iter().map(|setting| setting.key);
-    let targets = ["--to", "--remove"].into_iter().flat_map(|flag| command.values(flag));
-    let scn = command.value("--scn").map(|_| "--scn");
-    let keys = keys.filter(|_| command.verb != "snapshot");
-    keys.chain(targets.chain(scn).map(str::to_owned)).collect()
-}
-
-fn settings(pairs: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<Setting> {
-    let setting = |pair: &str| {
-        let (key, value) = pair.split_once('=')?;
-        Some(Setting { key: key.to_owned(), value: value.to_owned() })
-    };
-    pairs.into_iter().filter_map(|pair| setting(pair.as_ref())).collect()
+fn form(action: &Action) -> Vec<&str> {
+    match action {
+        Action::Patch(settings) => settings.iter().map(|it| it.key.as_str()).collect(),
+        Action::Move(edit) => {
+            let fields = edit.fields.iter().map(|it| &it.key).chain(&edit.removed);
+            let scn = edit.scn.as_ref().map(|_| "--scn");
+            fields.chain(&edit.to).map(String::as_str).chain(scn).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns true for a word such as `PASSWORD`, which the operator must replace.
@@ -195,40 +186,37 @@ fn is_placeholder(word: &str) -> bool {
 }
 
 /// Returns the actions of a connector's remedy, in the order of its text.
-pub(super) fn of_remedy(connector: &str, code: &str, remedy: &str) -> Vec<Action> {
+pub(super) fn of_remedy(connector: &str, code: &str, remedy: &str) -> Vec<Button> {
     let reference = Reference::of(code);
-    let password =
-        PASSWORDS.iter().find(|(known, _)| *known == code && remedy.contains("password"));
+    let password = PASSWORDS.iter().find(|(known, _)| *known == code);
     let mut found: Vec<_> = password.map(|(_, key)| edit(key)).into_iter().collect();
-    // The remedy of an invalid configuration names any key, which its page cannot list.
-    found.extend(remedy.strip_prefix("correct ").filter(|key| is_key(key)).map(edit));
-    for piece in commands::pieces(remedy) {
+    for piece in pieces(remedy) {
         match piece.kind {
             Kind::Prose => found.extend(keys(piece.text, &reference).into_iter().map(edit)),
             Kind::Shell(steps) => found.extend(of_steps(connector, &steps, &reference)),
-            Kind::Quoted | Kind::Sql => {}
+            _ => {}
         }
     }
     let changes_settings =
-        |action: &Action| matches!(action, Action::Edit { .. } | Action::Patch { .. });
-    if !found.iter().any(changes_settings) && reference.with_verb("connector update").count() > 0 {
-        found.push(Action::Edit { key: None });
+        |action: &Button| matches!(action, Button::Edit { .. } | Button::Patch { .. });
+    if !found.iter().any(changes_settings) && reference.has_form(&Action::Update) {
+        found.push(Button::Edit { key: None });
     }
     distinct(&found)
 }
 
 /// Removes repeated actions, links to keys that a button sets anyway, and links beyond the limit.
-fn distinct(found: &[Action]) -> Vec<Action> {
+fn distinct(found: &[Button]) -> Vec<Button> {
     let is_set = |key: &str| {
         found.iter().any(|action| {
-            matches!(action, Action::Patch { settings, .. } if settings.iter().any(|it| it.key == key))
+            matches!(action, Button::Patch { settings, .. } if settings.iter().any(|it| it.key == key))
         })
     };
     let mut actions = Vec::new();
     for action in found {
-        let edits = actions.iter().filter(|it| matches!(it, Action::Edit { .. })).count();
+        let edits = actions.iter().filter(|it| matches!(it, Button::Edit { .. })).count();
         let is_surplus =
-            matches!(action, Action::Edit { key: Some(key) } if is_set(key) || edits >= MAX_KEYS);
+            matches!(action, Button::Edit { key: Some(key) } if is_set(key) || edits >= MAX_KEYS);
         if !is_surplus && !actions.contains(action) {
             actions.push(action.clone());
         }
@@ -236,8 +224,8 @@ fn distinct(found: &[Action]) -> Vec<Action> {
     actions
 }
 
-fn edit(key: &str) -> Action {
-    Action::Edit { key: Some(key.to_owned()) }
+fn edit(key: &str) -> Button {
+    Button::Edit { key: Some(key.to_owned()) }
 }
 
 fn is_key(word: &str) -> bool {
@@ -258,70 +246,62 @@ fn keys<'a>(prose: &'a str, reference: &Reference) -> Vec<&'a str> {
 
 /// Returns the action that begins a sequence of commands. A planned move stops and resumes the
 /// connector itself, and after a changed setting the task reports the steps that remain.
-fn of_steps(connector: &str, steps: &[Command<'_>], reference: &Reference) -> Option<Action> {
-    let first = steps.first().filter(|step| step.verb == "topic set");
-    let command = steps.iter().find(|step| !matches!(step.verb, "connector stop" | "topic set"))?;
-    let open = |label, path| Some(Action::Open { label, path });
-    match command.verb {
-        "doctor" => open("Run the doctor", "/console/doctor".to_owned()),
+fn of_steps(connector: &str, steps: &[Command<'_>], reference: &Reference) -> Option<Button> {
+    let first = steps.first()?.action().filter(|it| matches!(it, Action::SetTopic { .. }));
+    let prepares =
+        |step: &Command<'_>| matches!(step.action(), Some(Action::Stop | Action::SetTopic { .. }));
+    let command = steps.iter().find(|step| !prepares(step))?;
+    let open = |label, path| Some(Button::Open { label, path });
+    match command.action()? {
+        Action::Doctor => open("Run the doctor", "/console/doctor".to_owned()),
         _ if command.name != connector => None,
         // Every page of the connector has these buttons anyway.
-        "connector restart" => Some(Action::Restart),
-        "connector resume" => Some(Action::Resume),
+        Action::Restart => Some(Button::Restart),
+        Action::Resume => Some(Button::Resume),
         // These pages explain themselves before they change anything.
-        "connector update" => Some(Action::Edit { key: None }),
-        "connector delete" => open("Delete the connector…", page_of(connector, "delete")),
-        "webhook attempts" | "webhook test" => {
-            open("Show the attempts", page_of(connector, "attempts"))
-        }
-        "dead-letters list" | "dead-letters replay" | "dead-letters dismiss" => {
+        Action::Update | Action::Unset(_) => Some(Button::Edit { key: None }),
+        Action::Delete { .. } => open("Delete the connector…", page_of(connector, "delete")),
+        Action::Attempts => open("Show the attempts", page_of(connector, "attempts")),
+        Action::DeadLetters => {
             open("Review the dead letters", format!("/console/dead-letters/{}", segment(connector)))
         }
-        "snapshot" if command.words.iter().all(|table| is_placeholder(table)) => {
+        Action::Snapshot(tables) if tables.iter().all(|table| is_placeholder(table)) => {
             open("Show the tables", page_of(connector, "tables"))
         }
-        "connector patch" if command.words.is_empty() => Some(Action::Edit { key: None }),
-        _ if !reference.has_form(command) => None,
-        "connector patch" => {
-            let settings = settings(&command.words);
+        action if !reference.has_form(&action) => None,
+        Action::Patch(settings) => {
             Some(match settings.iter().find(|setting| !reference.has_value(setting)) {
                 Some(unknown) => edit(&unknown.key),
-                None => Action::Patch { settings, first: first.map(|step| step.text.to_owned()) },
+                None => Button::Patch { settings, first: first.map(|step| step.to_string()) },
             })
         }
-        "connector skip" => Some(Action::Skip {
-            row: command.value("--row")?.to_owned(),
-            reason: command.value("--reason")?.to_owned(),
-        }),
-        "snapshot" => Some(Action::Snapshot { tables: command.words.clone() }),
-        "offsets set" | "offsets delete" => planned_move(command).map(Action::Move),
+        Action::Skip { row, reason } => Some(Button::Skip { row, reason }),
+        Action::Snapshot(tables) => Some(Button::Snapshot { tables }),
+        // A plan cannot forget a released transaction.
+        Action::Move(edit) if edit.forgotten.is_none() => Some(Button::Move(planned_move(*edit))),
+        Action::DeleteOffsets => {
+            Some(Button::Move(Move { to: "none".to_owned(), ..Move::default() }))
+        }
         _ => None,
     }
 }
 
-/// Converts a command into the target that `--dry-run` would plan for it.
-fn planned_move(command: &Command<'_>) -> Option<Move> {
-    // A plan cannot express this flag.
-    if command.value("--forget-released").is_some() {
-        return None;
-    }
-    let scn = command.value("--scn");
-    let to = match (command.value("--to"), scn) {
-        _ if command.verb == "offsets delete" => "none".to_owned(),
-        (Some(to), _) => to.to_owned(),
+/// Converts an edit into the target that `--dry-run` would plan for it.
+fn planned_move(edit: OffsetEdit) -> Move {
+    let to = match (edit.to, &edit.scn) {
+        (Some(to), _) => to,
         (None, Some(scn)) => format!("resume_scn={scn} resume_rs_id=null resume_ssn=null"),
         (None, None) => {
-            let removed = command.values("--remove").map(|field| format!("{field}=null"));
-            removed.chain(command.words.iter().cloned()).collect::<Vec<_>>().join(" ")
+            let removed = edit.removed.iter().map(|field| format!("{field}=null"));
+            removed.chain(edit.fields.iter().map(Setting::to_string)).collect::<Vec<_>>().join(" ")
         }
     };
-    let reason = command.value("--reason").filter(|reason| !is_placeholder(reason));
-    Some(Move {
+    Move {
         to,
-        partition: settings(command.values("--partition")),
-        reason: reason.unwrap_or_default().to_owned(),
-        placeholder: scn.filter(|scn| is_placeholder(scn)).map(str::to_owned),
-    })
+        partition: edit.partition,
+        reason: edit.reason.filter(|reason| !is_placeholder(reason)).unwrap_or_default(),
+        placeholder: edit.scn.filter(|scn| is_placeholder(scn)),
+    }
 }
 
 #[cfg(test)]
@@ -329,12 +309,12 @@ mod tests {
     use super::*;
 
     fn labels(code: &str, remedy: &str) -> Vec<String> {
-        of_remedy("a", code, remedy).iter().map(Action::label).collect()
+        of_remedy("a", code, remedy).iter().map(Button::label).collect()
     }
 
     fn target(code: &str, remedy: &str) -> Move {
         match of_remedy("a", code, remedy).as_slice() {
-            [Action::Move(planned)] => planned.clone(),
+            [Button::Move(planned)] => planned.clone(),
             other => panic!("{other:?}"),
         }
     }
@@ -369,6 +349,11 @@ mod tests {
         let remedy = "highwater connector patch a snapshot.mode=initial; highwater offsets set a \
             --to snapshot --dry-run";
         assert_eq!(labels("PG_SLOT_MISSING", remedy), ["Set snapshot.mode to initial"]);
+    }
+
+    #[test]
+    fn an_invalid_key_leads_to_the_editor_in_any_wording() {
+        assert_eq!(labels("CONFIG_INVALID", "change http.url"), ["Edit http.url"]);
     }
 
     #[test]

@@ -2,8 +2,10 @@
 
 use serde_json::Value;
 
+use highwater_connector::remedy::RESTART;
+
 use crate::error::{CommandError, Exit};
-use crate::text::{items, plain, shell_word};
+use crate::text::{items, plain};
 
 /// State of a task that failed and is retried automatically.
 pub const RESTARTING: &str = "RESTARTING";
@@ -75,7 +77,7 @@ pub fn failure(name: &str, status: &Value, retry: impl std::fmt::Display) -> Opt
         }
         remedy => {
             // A restart alone does not apply a corrected file, so the command's own advice replaces it.
-            let restart = format!("highwater connector restart {}", shell_word(name));
+            let restart = RESTART.of(name);
             let fix = remedy
                 .trim_end_matches(&format!("; then {restart}"))
                 .trim_end_matches(&format!(", then restart the connector ({restart})"));

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use highwater_connector::remedy::RESTART;
 use highwater_connector::text::row_data;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::Flavor;
@@ -116,7 +117,7 @@ impl From<ClientError> for ConnectorError {
         };
         let message = if QUOTES_VALUE.contains(&number) { row_data(message) } else { message };
         let what = format!("the server reported error {number}: {message}");
-        let restart = format!("highwater connector restart {CONNECTOR_NAME}");
+        let restart = RESTART.to_string();
         let (code, remedy) = match is_denied {
             _ if TRANSIENT.contains(&number) => return connection(what),
             true => (code::PRIVILEGE, format!("grant what highwater doctor lists; {restart}")),

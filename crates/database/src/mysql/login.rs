@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_net::tls::rustls::pki_types::ServerName;
 use highwater_net::tls::{self, ClientTls, Password, Pem, PemPlace, TlsConnector};
 use mysql_common::auth::plugins::{ChallengeResponsePlugin as _, Context};
@@ -345,7 +346,7 @@ impl Login {
             code::LOGIN,
             ErrorKind::Source,
             format!("user {} cannot log in to {}: {why}", self.user, self.address()),
-            format!("{remedy}; highwater connector restart {CONNECTOR_NAME}"),
+            format!("{remedy}; {RESTART}"),
         )
     }
 }

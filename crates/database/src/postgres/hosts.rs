@@ -54,11 +54,11 @@ pub struct HostList {
 impl HostList {
     /// Builds the host list from a source connector's settings. `text` returns the value of a
     /// configuration key.
-    pub(super) fn new(text: &dyn Fn(&str) -> String) -> Result<Self, String> {
+    pub(super) fn new(text: &dyn Fn(&str) -> String, prefix: &str) -> Result<Self, String> {
         let (names, addresses) = (text("database.hostname"), text("database.hostaddr"));
         let default_port = port_number(&text("database.port"))?;
         if !addresses.is_empty() && addresses.split(',').count() != names.split(',').count() {
-            return Err("database.hostaddr must have one address for each host".to_owned());
+            return Err(format!("{prefix}hostaddr must have one address for each host"));
         }
         let mut addresses = addresses.split(',').map(str::trim);
         let host = |entry: &str| {

@@ -75,7 +75,17 @@ impl Login {
         connect_timeout: Duration,
         answer_timeout: Duration,
     ) -> Result<Self, String> {
-        let hosts = HostList::new(text)?;
+        Self::with_key_prefix(text, "database.", connect_timeout, answer_timeout)
+    }
+
+    /// Builds a login whose errors put `prefix` before each key. The parameters of a URL have none.
+    pub(crate) fn with_key_prefix(
+        text: &dyn Fn(&str) -> String,
+        prefix: &str,
+        connect_timeout: Duration,
+        answer_timeout: Duration,
+    ) -> Result<Self, String> {
+        let hosts = HostList::new(text, prefix)?;
         let first = hosts.all().first().cloned().unwrap_or_default();
         Ok(Self {
             host: first.name,
@@ -86,7 +96,7 @@ impl Login {
             database: text("database.dbname"),
             connect_timeout,
             answer_timeout,
-            tls: Tls::new(text)?,
+            tls: Tls::new(text, prefix)?,
             allowed_methods: allowed_methods(&text("database.require.auth"))?,
             hosts,
             options: Options::parse(&text("database.options")).forwarded,

@@ -96,7 +96,7 @@ pub struct Tls {
 impl Tls {
     /// Builds the TLS settings from a source connector's configuration. `text` returns the value of
     /// a configuration key.
-    pub(super) fn new(text: &dyn Fn(&str) -> String) -> Result<Self, String> {
+    pub(super) fn new(text: &dyn Fn(&str) -> String, prefix: &str) -> Result<Self, String> {
         let mode = text("database.sslmode");
         let tls = Self {
             mode: if mode.is_empty() { SslMode::Prefer } else { SslMode::of(&mode) },
@@ -110,23 +110,29 @@ impl Tls {
                 _ => ChannelBindingMode::Prefer,
             },
         };
-        tls.problem().map_or(Ok(tls), Err)
+        tls.contradiction(prefix).map_or(Ok(tls), Err)
     }
 
     /// Returns the reason that the settings contradict each other, if they do.
     pub fn problem(&self) -> Option<String> {
+        self.contradiction("database.")
+    }
+
+    fn contradiction(&self, prefix: &str) -> Option<String> {
         // Anyone can get a certificate from a public CA, so only the host name identifies the server.
         let problem = if self.root == SYSTEM_ROOTS && self.mode != SslMode::VerifyFull {
-            "database.sslrootcert=system requires database.sslmode=verify-full"
+            format!("{prefix}sslrootcert=system requires {prefix}sslmode=verify-full")
         } else if self.root.is_empty() && self.mode == SslMode::VerifyCa {
-            "database.sslmode is verify-ca, but database.sslrootcert is not set; to trust the \
-             system's CAs, use verify-full"
+            format!(
+                "{prefix}sslmode is verify-ca, but {prefix}sslrootcert is not set; to trust the \
+                 system's CAs, use verify-full"
+            )
         } else if self.certificate.is_empty() != self.key.is_empty() {
-            "database.sslcert and database.sslkey must be set together"
+            format!("{prefix}sslcert and {prefix}sslkey must be set together")
         } else {
             return None;
         };
-        Some(problem.to_owned())
+        Some(problem)
     }
 
     /// Reads the files and builds the client configuration.

@@ -206,11 +206,14 @@ impl Api {
         Err(match status.is_server_error() {
             // A proxy's timeout does not show whether the server behind it applied the change.
             true if is_change && error.kept.is_empty() => error.kept(UNKNOWN_OUTCOME),
-            true if self.has_changed.load(Ordering::Relaxed)
-                && error.kept.contains("nothing was") =>
-            {
-                error.kept(EARLIER_CHANGES)
-            }
+            // The server's note covers only this request.
+            true if self.has_changed.load(Ordering::Relaxed) => match is_change {
+                true => {
+                    let kept = format!("{EARLIER_CHANGES}. Its last request kept {}", error.kept);
+                    error.kept(kept)
+                }
+                false => error.kept(EARLIER_CHANGES),
+            },
             _ => error,
         })
     }

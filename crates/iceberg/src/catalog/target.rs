@@ -144,11 +144,13 @@ impl Target {
                         &[ENDPOINT, KEY_ID, METADATA_ENDPOINT, TLS_CA],
                         "has no effect on a folder",
                     )?;
-                    let resolved = allowed.paths.resolve(&folder.join(LOCK_FILE));
-                    resolved.map_err(|error| {
-                        let why = error.to_string().replace(&format!("/{LOCK_FILE}"), "");
-                        Problem::new(WAREHOUSE, format!("cannot be used: {why}"))
-                    })?;
+                    // The lock file may be a link that leaves the folder.
+                    let resolved = allowed
+                        .paths
+                        .resolve_folder(folder)
+                        .and_then(|_| allowed.paths.resolve(&folder.join(LOCK_FILE)));
+                    resolved
+                        .map_err(|why| Problem::new(WAREHOUSE, format!("cannot be used: {why}")))?;
                     let folder: std::path::PathBuf = folder.components().collect();
                     warehouse = format!("file://{}", folder.display());
                     Kind::Folder
@@ -302,9 +304,10 @@ fn login(config: &Config, catalog: &str, allowed: &Allowed) -> Result<Login, Pro
 
 fn tls_config(config: &Config, kind: &Kind) -> Result<ClientConfig, Problem> {
     if let Some(text) = config.given(TLS_CA) {
-        let authorities = Some(Pem { setting: TLS_CA, place: PemPlace::Text(text.into()) });
+        // The problem names the key, so its message must not.
+        let authorities = Some(Pem { setting: "", place: PemPlace::Text(text.into()) });
         let config = ClientTls { authorities, ..ClientTls::default() }.config();
-        return config.map_err(|why| Problem::new(TLS_CA, why.trim_start_matches(TLS_CA).trim()));
+        return config.map_err(|why| Problem::new(TLS_CA, why.trim()));
     }
     let roots = match kind {
         Kind::Folder => rustls::RootCertStore::empty(),

@@ -1,8 +1,8 @@
 //! The errors of the sink task.
 
 use highwater_cdc::apply::PositionLost;
-use highwater_connector::text::shell_word;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_destination::ErrorCodes;
 
 use crate::catalog::TableName;
@@ -33,14 +33,9 @@ pub(super) fn position_lost(lost: PositionLost) -> ConnectorError {
     ERRORS.position_lost(lost)
 }
 
-/// Returns the command that changes a setting.
-pub(super) fn patch(key: &str, value: &str) -> String {
-    format!("highwater connector patch {CONNECTOR_NAME} {}", shell_word(&format!("{key}={value}")))
-}
-
 /// Returns the error for one record, to which `errors.tolerance` applies.
 pub(super) fn bad_record(what: impl Into<String>) -> ConnectorError {
-    let remedy = format!("skip such records: {}", patch("errors.tolerance", "all"));
+    let remedy = format!("skip such records: {}", Action::set("errors.tolerance", "all"));
     ConnectorError { kind: ErrorKind::Data, ..stop(RECORD, what.into(), remedy) }
 }
 
@@ -52,9 +47,12 @@ pub(super) fn other_cluster(table: &TableName, own: &str, other: &str) -> Connec
     let suffix: String =
         own.to_ascii_lowercase().chars().filter(char::is_ascii_alphanumeric).take(8).collect();
     let remedy = format!(
-        "use other namespaces: {} {STATE_NAMESPACE}=highwater_{suffix}; or overwrite that connector's tables: {}",
-        patch(NAMESPACE, &format!("{SOURCE_SCHEMA}_{suffix}")),
-        patch(REPLACED_CLUSTER, other),
+        "use other namespaces: {}; or overwrite that connector's tables: {}",
+        Action::set_all(&[
+            (NAMESPACE, &format!("{SOURCE_SCHEMA}_{suffix}")),
+            (STATE_NAMESPACE, &format!("highwater_{suffix}"))
+        ]),
+        Action::set(REPLACED_CLUSTER, other),
     );
     stop(TAKEN, what, remedy)
 }

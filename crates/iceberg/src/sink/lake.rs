@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_cdc::apply::Applied;
-use highwater_connector::{CONNECTOR_NAME, Parent};
+use highwater_connector::Parent;
+use highwater_connector::remedy::{Action, RESTART};
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
-use super::errors::{Result, TAKEN, other_cluster, patch, stop};
+use super::errors::{Result, TAKEN, other_cluster, stop};
 use super::evolve::{Mapping, Planner};
 use super::layout::Layout;
 use super::ledger::Entry;
@@ -150,8 +151,8 @@ impl Lake {
             Some(own) => return Ok(own),
         };
         let remedy = format!(
-            "use other namespaces: {}; or drop that table, and run highwater connector restart {CONNECTOR_NAME}",
-            patch(NAMESPACE, &format!("{}_{SOURCE_SCHEMA}", self.settings.state_table().name))
+            "use other namespaces: {}; or drop that table, and run {RESTART}",
+            Action::set(NAMESPACE, format!("{}_{SOURCE_SCHEMA}", self.settings.state_table().name))
         );
         Err(stop(
             TAKEN,

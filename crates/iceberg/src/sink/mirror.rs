@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
-use super::errors::{Result, bad_record, patch, position_lost};
+use super::errors::{Result, bad_record, position_lost};
 use super::evolve::{Planner, string_entry};
 use super::layout::{Cell, Layout, Rows, is_excluded};
 use super::ledger::Entry;
@@ -238,17 +239,17 @@ impl Mirror {
                 .concat();
         let as_text = format!(
             "store the column as text: {}; then request a snapshot of {}",
-            patch(STRING_COLUMNS, &entries.join(",")),
+            Action::set(STRING_COLUMNS, entries.join(",")),
             layout.description.table,
         );
         match unfit {
             _ if layout.key.contains(&column) => as_text,
             Unfit::TooPrecise(_) => format!(
                 "keep six fractional digits: {}; or {as_text}",
-                patch(TRUNCATE_TIMES, "true")
+                Action::set(TRUNCATE_TIMES, "true")
             ),
             Unfit::OutOfRange => {
-                format!("store NULL instead: {}; or {as_text}", patch(UNFIT_VALUES, "null"))
+                format!("store NULL instead: {}; or {as_text}", Action::set(UNFIT_VALUES, "null"))
             }
         }
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use highwater_connector::{CONNECTOR_NAME, SinkContext, TopicPartition};
+use highwater_connector::remedy::Action;
+use highwater_connector::{SinkContext, TopicPartition};
 use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
 use tokio::runtime::Handle;
 
@@ -68,8 +69,8 @@ fn claim(
             partition.topic
         );
         let remedy = format!(
-            "create one sink for each trail; or change to this one: highwater connector stop {CONNECTOR_NAME}; \
-             highwater offsets delete {CONNECTOR_NAME}; highwater connector resume {CONNECTOR_NAME}"
+            "create one sink for each trail; or change to this one: {steps}",
+            steps = Action::DeleteOffsets.while_stopped()
         );
         return Err(stop(NOT_A_TRAIL, what, remedy));
     }

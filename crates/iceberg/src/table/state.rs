@@ -1,6 +1,7 @@
 //! The writer's own table property, which every commit replaces.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{LoadedTable, TableName};
@@ -64,10 +65,7 @@ impl State {
                  changes that its checkpoint covers",
                 table.name
             ),
-            format!(
-                "make snapshot {snapshot} current again, then run: \
-                 highwater connector restart {CONNECTOR_NAME}"
-            ),
+            format!("make snapshot {snapshot} current again, then run: {RESTART}"),
         )
         .keeping("the table as it was rolled back, and all records in the log")
         .into())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Buf as _;
-use highwater_cdc::source::patch_command;
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::Engine;
 use highwater_database::mysql::reader::Malformed;
@@ -197,7 +197,7 @@ impl Dump {
                 code::SERVER_ID,
                 ErrorKind::Configuration,
                 what,
-                patch_command("database.server.id=0"),
+                Action::set("database.server.id", 0).to_string(),
             )
         } else if has(&["purged", "Could not find first log file"]) {
             purged(message)

@@ -2,10 +2,11 @@
 //! start position.
 
 use highwater_cdc::source::StoredOffset as _;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::{Gtids, Location, Offset, Start};
-use crate::error::{Result, code, start_over, while_stopped};
+use crate::error::{Result, code, start_over};
 
 /// The state of a server's binary log: its files, and the GTIDs that it has executed and purged.
 #[derive(Clone, Debug, Default)]
@@ -273,10 +274,8 @@ pub(crate) fn reset(detail: &str) -> ConnectorError {
 /// Returns the commands with which an operator skips a transaction. `end` is the binlog location
 /// after the transaction.
 pub(crate) fn skip_to(end: &Location) -> String {
-    while_stopped(&format!(
-        "offsets set {CONNECTOR_NAME} file={} pos={} --allow-skip --reason 'skip one transaction'",
-        end.file, end.offset
-    ))
+    let edit = OffsetEdit::default().set("file", &end.file).set("pos", end.offset);
+    edit.allow_skip().because("skip one transaction").while_stopped()
 }
 
 #[cfg(test)]

@@ -12,9 +12,8 @@ mod unlogged;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Severity, SourceOffset,
-};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, SourceOffset};
 use highwater_database::Engine;
 use highwater_database::mysql::Connection;
 
@@ -75,10 +74,7 @@ impl Report {
         let sql: Vec<&str> = self.errors.iter().filter_map(|error| error.sql.as_deref()).collect();
         Err(ConnectorError {
             what: joined(|error| &error.what),
-            remedy: format!(
-                "{}; highwater connector restart {CONNECTOR_NAME}",
-                joined(|error| &error.remedy)
-            ),
+            remedy: format!("{}; {RESTART}", joined(|error| &error.remedy)),
             sql: (!sql.is_empty()).then(|| sql.join("\n").into()),
             ..first.clone()
         })

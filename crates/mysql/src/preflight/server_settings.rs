@@ -1,7 +1,7 @@
 //! Checks the server variables that change capture depends on. The suggested fix for a wrong value
 //! depends on how the server is hosted.
 
-use highwater_cdc::source::patch_command;
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 use highwater_database::mysql::{Connection, Flavor};
 
@@ -139,7 +139,7 @@ pub(super) fn check(facts: &Facts, server_id: Option<u32>, report: &mut Report) 
             code::SERVER_ID,
             ErrorKind::Configuration,
             what,
-            patch_command("database.server.id=0"),
+            Action::set("database.server.id", 0).to_string(),
         ));
     }
     advise(facts, report);

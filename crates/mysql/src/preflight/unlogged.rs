@@ -1,8 +1,8 @@
 //! Finds the captured tables whose rows can change without row events: through foreign keys, `MERGE`
 //! tables, and transaction-precise system versioning.
 
-use highwater_cdc::source::{Name as _, patch_command};
-use highwater_connector::text::shell_word;
+use highwater_cdc::source::Name as _;
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::mysql::{Connection, Flavor};
 
@@ -71,8 +71,7 @@ fn exclusion(filter: &Filter, tables: &[TableName]) -> String {
     };
     let earlier = Some(filter.exclude_list.clone()).filter(|list| !list.is_empty());
     let patterns: Vec<String> = earlier.into_iter().chain(tables.iter().map(pattern)).collect();
-    let setting = shell_word(&format!("table.exclude.list={}", patterns.join(",")));
-    format!("exclude it: {}", patch_command(&setting))
+    format!("exclude it: {}", Action::set("table.exclude.list", patterns.join(",")))
 }
 
 /// Reports captured tables with cascading foreign keys, because InnoDB changes child rows without

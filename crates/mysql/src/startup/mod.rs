@@ -6,12 +6,13 @@ mod recovery;
 use std::sync::Arc;
 
 use highwater_cdc::source::{CapturedTables as _, SnapshotMode};
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, SourceOffset};
+use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::{ConnectorError, SourceOffset};
 
 use crate::catalog::{Catalog, server_log};
 use crate::changes::{LogReader, Progress};
 use crate::client::{Dump, Endpoint};
-use crate::error::{Result, code, while_stopped};
+use crate::error::{Result, code};
 use crate::monitor::Monitor;
 use crate::offset::resume::ServerLog;
 use crate::offset::{Offset, Start};
@@ -133,9 +134,7 @@ fn advise_on_lost_state(error: ConnectorError) -> ConnectorError {
     if error.code != code::STATE {
         return error;
     }
-    let commands = while_stopped(&format!(
-        "offsets set {CONNECTOR_NAME} --remove state --reason 'state lost'"
-    ));
+    let commands = OffsetEdit::default().remove("state").because("state lost").while_stopped();
     let remedy = format!(
         "restore the topic; or forget unfinished snapshots and accept the tables as they are now: {commands}"
     );

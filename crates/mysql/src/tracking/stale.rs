@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use highwater_cdc::Op;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::settings::ChangeHandling;
-use highwater_cdc::source::{Ending, NoRow, patch_command};
+use highwater_cdc::source::{Ending, NoRow};
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::maps::OLD_FORMAT;
@@ -79,7 +80,7 @@ impl Stale {
             }
             _ => "",
         };
-        let command = patch_command("table.change.handling.mode=snapshot");
+        let command = Action::set("table.change.handling.mode", "snapshot");
         let remedy = format!("to read such tables again: {command}{prevention}");
         ConnectorError::stop(self.code, ErrorKind::Data, self.what, remedy)
     }

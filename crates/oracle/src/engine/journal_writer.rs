@@ -87,7 +87,7 @@ impl<O: RecordOutput> Engine<O> {
             ),
             format!(
                 "restore the previous value of cdc.txjournal.topic, or read the redo again: {}",
-                crate::schema::move_position(&first.scn.to_string(), "")
+                crate::schema::move_position(&first.scn.to_string())
             ),
         ))
     }

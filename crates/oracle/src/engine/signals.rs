@@ -65,19 +65,19 @@ impl<O: RecordOutput> Engine<O> {
             self.progress.set_signal_offset(Some(offset));
             return Ok(());
         };
+        let is_queued = matches!(request, Ok(Request::Snapshot { .. }))
+            .then(|| self.snapshots.progress.is_running());
         let outcome = match request {
             Ok(request) => self.follow(&id, request)?,
             Err(refusal) => Err(refusal),
         };
         self.progress.set_signal_offset(rule!("signal.once", Some(offset) => None));
+        let queued = is_queued.filter(|_| outcome.is_ok()).map(|it| ("queued", it.to_string()));
         let (outcome, message) =
             outcome.map_or_else(Refusal::outcome_and_message, |done| ("ok", done));
-        let details = vec![
-            ("id", id),
-            ("signal", kind),
-            ("outcome", outcome.to_owned()),
-            ("message", message),
-        ];
+        let mut details = vec![("id", id), ("signal", kind)];
+        details.extend(queued);
+        details.extend([("outcome", outcome.to_owned()), ("message", message)]);
         self.say(&OpsEvent::new(OpsKind::SignalAck, details));
         Ok(self.flush()?)
     }

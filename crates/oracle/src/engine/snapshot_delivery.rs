@@ -117,13 +117,16 @@ impl<O: RecordOutput> Engine<O> {
     }
 
     /// Stops the snapshot of a table, and reports the reason.
-    pub(super) fn skip_table(&mut self, table: &TableName, why: &str) {
+    /// The database's `error` may quote a row's value, so the event also has the reason without it.
+    pub(super) fn skip_table(&mut self, table: &TableName, reason: &str, error: Option<String>) {
+        let why = error.map_or_else(|| reason.to_owned(), |error| format!("{reason}: {error}"));
         self.change_snapshot(|snapshots| snapshots.skip(&table.to_string()));
         if self.snapshots.progress.is_baseline() {
             tracing::warn!("the baseline of {table} failed: {why}");
             return self.change_snapshot(|snapshots| snapshots.progress.last_baseline = None);
         }
-        let details = vec![("table", table.to_string()), ("skipped", why.to_owned())];
+        let details =
+            vec![("table", table.to_string()), ("skipped", why), ("reason", reason.to_owned())];
         self.say(&OpsEvent::new(OpsKind::SnapshotComplete, details));
         self.notify_chunk(table, 0, Some("SQL_EXCEPTION"));
     }

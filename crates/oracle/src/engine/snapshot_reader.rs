@@ -78,7 +78,7 @@ impl<O: RecordOutput> Engine<O> {
             if self.awaits_ddl(table, until) {
                 return Ok(false);
             }
-            self.skip_table(table, "the table no longer exists");
+            self.skip_table(table, "the table no longer exists", None);
             return Ok(true);
         };
         if rule!("snapshot.layout", layout.columns != version.columns => false) {
@@ -182,7 +182,7 @@ impl<O: RecordOutput> Engine<O> {
             (Retry::Exhausted(rows), class)
                 if class != Transient && self.snapshots.progress.is_baseline() =>
             {
-                self.skip_table(table, &given_up(table, rows, error).what);
+                self.skip_table(table, &given_up(table, rows, error).what, None);
                 Ok(())
             }
             // A predicate may fail on only some rows. A signal's sender must not be able to stop
@@ -190,7 +190,8 @@ impl<O: RecordOutput> Engine<O> {
             (Retry::Exhausted(_), Unknown) if has_predicate => {
                 self.skip_table(
                     table,
-                    &format!("the table cannot be read with the predicate: {error}"),
+                    "the table cannot be read with the predicate",
+                    Some(error.to_string()),
                 );
                 Ok(())
             }
@@ -245,7 +246,7 @@ impl<O: RecordOutput> Engine<O> {
         if self.settings.output.on_decode_error == OnDecodeError::DeadLetter
             || self.snapshots.progress.is_baseline()
         {
-            self.skip_table(table, &why);
+            self.skip_table(table, &why, None);
             return Ok(());
         }
         Err(OracleError::new(

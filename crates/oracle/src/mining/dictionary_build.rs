@@ -1,7 +1,7 @@
 //! Finds a copy of the data dictionary in the redo logs. LogMiner needs such a copy for redo that
 //! the current dictionary can no longer decode.
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::OffsetEdit;
 
 use crate::model::row::RedoRow;
 use crate::session::{LogPlace, RedoLog, ThreadState};
@@ -70,9 +70,9 @@ fn unavailable(what: &str) -> OracleError {
         format!("rows written before a DDL statement cannot be decoded: {what}"),
         format!(
             "keep the archived logs since the last dictionary build, and enable dictionary builds \
-             (DBMS_LOGMNR_D); to continue now, move to an SCN after the DDL, and then request a snapshot \
-             of the captured tables: highwater offsets set {CONNECTOR_NAME} --scn SCN --allow-skip \
-             --reason 'no dictionary' --resume"
+             (DBMS_LOGMNR_D); to continue now, move to an SCN after the DDL, and then request a \
+             snapshot of the captured tables: {skip}",
+            skip = OffsetEdit::resume_at_scn("SCN").allow_skip().because("no dictionary")
         ),
     )
 }

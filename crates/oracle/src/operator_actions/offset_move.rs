@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use highwater_connector::remedy::Action;
 use highwater_connector::{
     ActionWrite, CONNECTOR_NAME, ConnectorError, ErrorKind, OffsetChange, OffsetDecision, Outcome,
     SourceOffset,
@@ -134,7 +135,7 @@ impl OffsetMove {
 }
 
 pub(super) fn no_offset() -> ConnectorError {
-    let remedy = format!("highwater connector patch {CONNECTOR_NAME} cdc.start.scn=SCN");
+    let remedy = Action::set("cdc.start.scn", "SCN").to_string();
     ConnectorError::stop(
         "NO_OFFSET",
         ErrorKind::Position,

@@ -1,9 +1,8 @@
 //! `highwater oracle signal`: writes a record to the signal topic, which the task answers with an
 //! event.
 
-use highwater_connector::{
-    ActionWrite, CONNECTOR_NAME, ConnectorError, Generation, Outcome, SourceOffset,
-};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ActionWrite, ConnectorError, Generation, Outcome, SourceOffset};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -31,8 +30,10 @@ pub(super) fn would_be_read(
         (_, None) => Err(invalid(
             "the connector has not stored an offset yet, and signals sent before its first start are ignored",
             format!(
-                "retry when the connector is running; if it cannot start at cdc.start.scn, start over: \
-                 highwater connector patch {CONNECTOR_NAME} cdc.start.scn=0 cdc.snapshot.mode=initial"
+                "retry when the connector is running; if it cannot start at cdc.start.scn, start \
+                 over: {patch}",
+                patch =
+                    Action::set_all(&[("cdc.start.scn", "0"), ("cdc.snapshot.mode", "initial")])
             ),
         )),
         _ => Ok(()),

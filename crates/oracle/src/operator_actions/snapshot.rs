@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use highwater_cdc::snapshot::check_condition;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Generation, Outcome};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ConnectorError, Generation, Outcome};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,7 +30,7 @@ impl SnapshotAction {
         settings: &Settings,
     ) -> Result<Outcome, ConnectorError> {
         if self.tables.is_empty() {
-            let remedy = format!("highwater snapshot {CONNECTOR_NAME} TABLE");
+            let remedy = Action::snapshot("TABLE").to_string();
             return Err(invalid("the request does not specify any tables", remedy));
         }
         self.condition.as_deref().map_or(Ok(()), check_condition).map_err(|fault| {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::OffsetEdit;
 
 use super::resume::{read_to, resume};
 use super::transaction_positions::Emitted;
@@ -95,9 +95,11 @@ impl Progress {
                  changes are missing"
             ),
             format!(
-                "read the transaction again, with SCN set to first_scn of the event that reported its \
-                 release: highwater offsets set {CONNECTOR_NAME} --scn SCN --forget-released {key} --reason \
-                 'read {key} again' --resume"
+                "read the transaction again, with SCN set to first_scn of the event that reported \
+                 its release: {rewind}",
+                rewind = OffsetEdit::resume_at_scn("SCN")
+                    .forget(key)
+                    .because(format!("read {key} again"))
             ),
         ))
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::OffsetEdit;
 
 use super::{CommitPoint, Lane, ResumePoint};
 use crate::{Code, OracleError, Scn};
@@ -128,10 +128,10 @@ fn check_floor(commit: &CommitPoint, resumed: ResumePoint) -> Result<(), OracleE
             at.scn, at.thread, resumed.scn
         ),
         format!(
-            "move the position to the transaction's first change or earlier, with SCN at most {}: highwater \
-             offsets set {CONNECTOR_NAME} --scn SCN --reason 'read {key} again' --resume; acknowledged \
-             changes are not delivered again",
-            at.scn
+            "move the position to the transaction's first change or earlier, with SCN at most {}: \
+             {rewind}; acknowledged changes are not delivered again",
+            at.scn,
+            rewind = OffsetEdit::resume_at_scn("SCN").because(format!("read {key} again"))
         ),
     ))
 }

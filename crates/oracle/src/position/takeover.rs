@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::Action;
 
 use super::{Acknowledged, Available, CommitMark, CommitPoint, Lane, Position, ResumePoint};
 use crate::mining::logs::topology::Topology;
@@ -220,9 +220,10 @@ fn incomplete(cause: &str) -> OracleError {
             "the offset may rely on the previous connector's journal, which Highwater cannot read: {cause}"
         ),
         format!(
-            "list the old journal with `oracle-cdc-admin journal inspect`. If it has transactions, restore \
-             their redo and move the position to the first SCN of the oldest. Then turn this check off: \
-             highwater connector patch {CONNECTOR_NAME} {CHECK_KEY}=false"
+            "list the old journal with `oracle-cdc-admin journal inspect`. If it has \
+             transactions, restore their redo and move the position to the first SCN of the \
+             oldest. Then turn this check off: {patch}",
+            patch = Action::set(CHECK_KEY, "false")
         ),
     )
 }

@@ -115,7 +115,10 @@ impl History {
     fn apply(&mut self, Event { kind, details }: Event) {
         let detail = |name: &str| details.get(name).map_or("", String::as_str);
         if kind == OpsKind::SignalAck.text() && detail("signal") == "snapshot" {
-            self.acknowledged(detail("id"), detail("outcome") == "ok", detail("message"));
+            let message = detail("message");
+            let is_queued =
+                detail("queued").parse().unwrap_or_else(|_| self.is_queued_in_0_3(message));
+            self.acknowledged(detail("id"), detail("outcome") == "ok", is_queued, message);
         } else if kind == OpsKind::SnapshotChunkDone.text() {
             let Some(entry) = self.reading(detail("table")) else { return };
             entry.rows = Some(entry.rows.unwrap_or(0) + detail("rows").parse().unwrap_or(0));
@@ -124,8 +127,8 @@ impl History {
             }
         } else if kind == OpsKind::SnapshotComplete.text() && details.contains_key("skipped") {
             let Some(entry) = self.reading(detail("table")) else { return };
-            // The database's message follows the colon, and may quote a row's value.
-            entry.reason = detail("skipped").split(": ").next().map(str::to_owned);
+            entry.reason =
+                details.get("reason").cloned().or_else(|| reason_in_0_3(detail("skipped")));
             entry.state = State::Failed;
         } else if kind == OpsKind::SnapshotComplete.text() {
             let is_stopped = detail("outcome") == "stopped";
@@ -138,10 +141,13 @@ impl History {
         }
     }
 
-    fn acknowledged(&mut self, id: &str, is_accepted: bool, message: &str) {
+    /// Reads an event of release 0.3.0 or earlier, which has no detail `queued`.
+    fn is_queued_in_0_3(&self, message: &str) -> bool {
         // A long message is truncated before its last words.
-        let is_queued =
-            message.ends_with("that runs.") || (self.is_running && !message.ends_with("begins."));
+        message.ends_with("that runs.") || (self.is_running && !message.ends_with("begins."))
+    }
+
+    fn acknowledged(&mut self, id: &str, is_accepted: bool, is_queued: bool, message: &str) {
         for table in self.requests.get(id).into_iter().flatten() {
             let entry = Entry { request: Some(id.to_owned()), ..Entry::default() };
             if is_accepted {
@@ -195,6 +201,12 @@ impl History {
     }
 }
 
+/// Reads an event of release 0.3.0 or earlier, which has no detail `reason`. The database's message
+/// follows the colon, and may quote a row's value.
+fn reason_in_0_3(skipped: &str) -> Option<String> {
+    skipped.split(": ").next().map(str::to_owned)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -238,6 +250,16 @@ mod tests {
         assert_eq!(tables(&events, &Progress::default())[0]["state"], "waiting");
         events.push(end(json!({"outcome": "stopped"})));
         assert_eq!(tables(&events, &Progress::default())[0]["state"], "cancelled");
+    }
+
+    #[test]
+    fn details_decide_in_any_wording() {
+        let mut queued = ack("ok", "reworded");
+        queued["details"]["queued"] = "true".into();
+        let events = [queued, end(json!({"outcome": "complete"}))];
+        assert_eq!(tables(&events, &Progress::default())[0]["state"], "waiting");
+        let skipped = end(json!({"table": "S.A", "skipped": "secret", "reason": "unreadable"}));
+        assert_eq!(tables(&[skipped], &Progress::default())[0]["reason"], "unreadable");
     }
 
     #[test]

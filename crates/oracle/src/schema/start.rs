@@ -191,7 +191,7 @@ fn mismatch(table: &TableName, number: u32, scn: Scn) -> OracleError {
         format!(
             "move the position back to before the DDL: {}; if that redo is no longer available, set \
              resume_scn to {scn} to use the data dictionary's schema from that SCN, and reload the table",
-            move_position("SCN", "")
+            move_position("SCN")
         ),
     )
 }

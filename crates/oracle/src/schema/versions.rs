@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::{Action, OffsetEdit};
 
 use super::identity::Identity;
 use super::key::{Key, KeyRules, KeySource};
@@ -281,9 +281,9 @@ impl Layouts {
     }
 }
 
-/// Returns the command line that moves the connector's offset to `scn`, for use in error messages.
-pub(crate) fn move_position(scn: &str, flags: &str) -> String {
-    format!("highwater offsets set {CONNECTOR_NAME} --scn {scn} {flags}--reason TEXT --resume")
+/// Returns the action that moves the connector's offset to `scn`, for use in error messages.
+pub(crate) fn move_position(scn: &str) -> Action {
+    OffsetEdit::resume_at_scn(scn).because("TEXT")
 }
 
 fn not_stored(table: &TableName, number: u32) -> OracleError {
@@ -292,7 +292,7 @@ fn not_stored(table: &TableName, number: u32) -> OracleError {
         format!("a change to {table} uses schema version {number}, which is not stored"),
         format!(
             "move the position back to before that change to read its redo again: {}",
-            move_position("SCN", "")
+            move_position("SCN")
         ),
     )
 }
@@ -312,7 +312,7 @@ fn no_layout(table: &TableName, scn: Scn, held: Option<&Arc<LayoutVersion>>) -> 
         ),
         format!(
             "move the position past the DDL and reload the table: {}",
-            move_position("SCN", "--allow-skip ")
+            OffsetEdit::resume_at_scn("SCN").allow_skip().because("TEXT")
         ),
     )
 }

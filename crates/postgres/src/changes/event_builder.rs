@@ -15,9 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::debezium::side::Transaction;
 use highwater_cdc::{Op, Origin};
-use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Position, SourceItem, SourceRecord,
-};
+use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::{ConnectorError, ErrorKind, Position, SourceItem, SourceRecord};
 
 use super::relations::{KnownRelation, Uncovered};
 use crate::error::{code, unreadable};
@@ -816,9 +815,12 @@ fn changed_error(what: String) -> ConnectorError {
         ErrorKind::Position,
         format!("{what}: the publication or its tables were altered"),
         format!(
-            "redeliver the transaction in its current form: highwater connector stop {CONNECTOR_NAME}; \
-             highwater offsets set {CONNECTOR_NAME} --remove commit_lsn --remove event_index; highwater \
-             connector resume {CONNECTOR_NAME}"
+            "redeliver the transaction in its current form: {steps}",
+            steps = OffsetEdit::default()
+                .remove("commit_lsn")
+                .remove("event_index")
+                .action()
+                .while_stopped()
         ),
     )
 }

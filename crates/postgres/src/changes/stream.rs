@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::task::Signals;
-use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore,
-};
+use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::{ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore};
 use tokio::time::{Instant, timeout};
 
 use super::event_builder::EventBuilder;
@@ -443,11 +442,15 @@ impl Stream {
         let Some(commit) = self.engine.open_commit() else { return error };
         error.what = format!("{}; the value is in {}", error.what, self.engine.suspects());
         error.remedy = format!(
-            "fix the value in its table, then skip the transaction: highwater connector stop {CONNECTOR_NAME}; \
-             highwater offsets set {CONNECTOR_NAME} lsn={} --remove commit_lsn --remove event_index --allow-skip \
-             --reason 'untranslatable value'; highwater connector resume {CONNECTOR_NAME}; then read the tables \
+            "fix the value in its table, then skip the transaction: {steps}; then read the tables \
              that it changed with highwater snapshot",
-            Lsn(commit.0 + 1)
+            steps = OffsetEdit::default()
+                .set("lsn", Lsn(commit.0 + 1))
+                .remove("commit_lsn")
+                .remove("event_index")
+                .allow_skip()
+                .because("untranslatable value")
+                .while_stopped()
         );
         error
     }

@@ -1,6 +1,7 @@
 //! The database checks of `highwater doctor`. They change nothing and use no WAL sender.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Hold, Severity, SourceOffset};
+use highwater_connector::remedy::RESUME;
+use highwater_connector::{ConnectorError, Finding, Hold, Severity, SourceOffset};
 
 use crate::catalog::Catalog;
 use crate::error::code;
@@ -153,9 +154,7 @@ fn of_plan(settings: &Settings, statement: &str) -> Finding {
         code::PUBLICATION_DRIFT,
         format!("publication {} is missing captured tables: {statement}", settings.publication),
         "changes to these tables are not captured until the connector runs this statement at its next check",
-        format!(
-            "highwater connector resume {CONNECTOR_NAME}, unless the connector is already running"
-        ),
+        format!("{RESUME}, unless the connector is already running"),
     )
 }
 

@@ -3,7 +3,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError};
+use highwater_connector::ConnectorError;
+use highwater_connector::remedy::RESTART;
 
 use crate::catalog::Catalog;
 use crate::catalog::server::QueryPoint;
@@ -33,9 +34,7 @@ pub(crate) async fn publish(
                     Plan::CreateForAll => "a superuser",
                     _ => "the owner of the publication and its tables",
                 };
-                error.remedy = format!(
-                    "as {role}: {statement}; then highwater connector restart {CONNECTOR_NAME}"
-                );
+                error.remedy = format!("as {role}: {statement}; then {RESTART}");
             }
             error
         })?;

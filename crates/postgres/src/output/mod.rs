@@ -19,10 +19,11 @@ use highwater_cdc::skip::RowId;
 use highwater_cdc::source::{self, Gap, Rejected};
 pub(crate) use highwater_cdc::task::now_us;
 use highwater_cdc::{Change, FieldWriter, Op, Origin, SourceFields};
+use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, SourceRecord,
-    TableDescription, Type, schema_topic,
+    ConnectorError, ErrorKind, Generation, Position, SourceRecord, TableDescription, Type,
+    schema_topic,
 };
 
 use crate::error::{code, unreadable};
@@ -242,8 +243,9 @@ impl Output {
         let (topic, table) = (table.schema.topic(), &table.name);
         let skip = |code| {
             format!(
-                "{}; or, to skip such rows: highwater connector patch {CONNECTOR_NAME} errors.tolerance=all",
-                id.remedy(code)
+                "{}; or, to skip such rows: {patch}",
+                id.remedy(code),
+                patch = Action::set("errors.tolerance", "all")
             )
         };
         let RowError::TooLarge(size, _) = failure else {

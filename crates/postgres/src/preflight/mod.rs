@@ -19,7 +19,8 @@ pub(crate) mod start_decision;
 pub(crate) mod timeline;
 pub(crate) mod unpublished;
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind, Finding, Severity};
+use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 
 use crate::error::{begin_again, code};
 use crate::inventory::{Inventory, Publication, Table};
@@ -109,7 +110,7 @@ fn check_role_in_cluster(settings: &Settings, capacity: &Capacity) -> Result<(),
                 "slot.failover requires PostgreSQL 17 or later; the server runs version {}",
                 capacity.version / 10_000
             ),
-            format!("highwater connector patch {CONNECTOR_NAME} slot.failover=false"),
+            Action::set("slot.failover", "false").to_string(),
         ));
     }
     Ok(())
@@ -359,7 +360,7 @@ fn sql_list(tables: &[&TableName]) -> String {
 }
 
 fn then_restart() -> String {
-    format!("; then highwater connector restart {CONNECTOR_NAME}")
+    format!("; then {RESTART}")
 }
 
 fn refusal(

@@ -1,6 +1,7 @@
 //! Reports the WAL that a replication slot retains on the server.
 
-use highwater_connector::{CONNECTOR_NAME, Fact, Hold};
+use highwater_connector::remedy::{Action, RESUME};
+use highwater_connector::{Fact, Hold};
 
 use crate::error::drop_statement;
 use crate::offset::lsn::Lsn;
@@ -102,10 +103,10 @@ impl WalRetention {
             return crate::error::begin_again(Some(place.slot));
         }
         format!(
-            "resume reading the slot: highwater connector resume {CONNECTOR_NAME}; or, if the slot is no \
-             longer needed, run highwater connector delete {CONNECTOR_NAME} --drop-slot, or in the database \
-             {}",
-            drop_statement(place.slot)
+            "resume reading the slot: {RESUME}; or, if the slot is no longer needed, run \
+             {delete}, or in the database {}",
+            drop_statement(place.slot),
+            delete = Action::Delete { drops_slot: true }
         )
     }
 

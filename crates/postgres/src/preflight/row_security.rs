@@ -1,7 +1,8 @@
 //! Rejects a snapshot from which row-level security may hide rows. Logical decoding ignores policies, so
 //! only snapshots are affected.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{ConnectorError, ErrorKind};
 
 use crate::error::code;
 use crate::inventory::Inventory;
@@ -31,8 +32,8 @@ pub(crate) fn error(user: &str, tables: &[&TableName]) -> ConnectorError {
             list(tables.iter().copied())
         ),
         format!(
-            "ALTER ROLE {} BYPASSRLS; then highwater connector restart {CONNECTOR_NAME}. Instead of \
-             BYPASSRLS, a policy USING (true) works if no restrictive policy applies to the user",
+            "ALTER ROLE {} BYPASSRLS; then {RESTART}. Instead of BYPASSRLS, a policy USING (true) \
+             works if no restrictive policy applies to the user",
             quoted(user)
         ),
     )

@@ -3,7 +3,8 @@
 //!
 //! See rule P3 in `docs/reference/invariants.md`.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::{OffsetEdit, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::standard_literal;
 
 use super::timeline::{TimelineAncestry, TimelineSwitch, descent};
@@ -222,8 +223,7 @@ fn in_use(name: &str, pid: i32) -> ConnectorError {
         code::SLOT_FOREIGN,
         format!("slot {name} is in use by server process {pid}, so it was not dropped"),
         format!(
-            "choose another slot.name; or stop the program that reads the slot, then highwater \
-             connector restart {CONNECTOR_NAME}"
+            "choose another slot.name; or stop the program that reads the slot, then {RESTART}"
         ),
     )
 }
@@ -333,10 +333,13 @@ fn behind(name: &str, lsn: Lsn, confirmed: Lsn) -> ConnectorError {
              would skip the transactions committed in between"
         ),
         format!(
-            "{}; or skip those transactions: highwater connector stop {CONNECTOR_NAME}; highwater offsets set \
-             {CONNECTOR_NAME} lsn={confirmed} --allow-skip --reason 'left out'; highwater connector resume \
-             {CONNECTOR_NAME}",
-            resnapshot(name)
+            "{}; or skip those transactions: {steps}",
+            resnapshot(name),
+            steps = OffsetEdit::default()
+                .set("lsn", confirmed)
+                .allow_skip()
+                .because("left out")
+                .while_stopped()
         ),
     )
 }

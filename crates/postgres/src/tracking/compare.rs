@@ -8,7 +8,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::Tracker;
 use super::job::Scope;
@@ -173,8 +174,9 @@ impl Tracker {
                 ErrorKind::Source,
                 drift.reason.clone(),
                 format!(
-                    "to read the table again: highwater connector patch {CONNECTOR_NAME} \
-                     table.change.handling.mode=snapshot; to continue without a snapshot, use the value warn"
+                    "to read the table again: {patch}; to continue without a snapshot, use the \
+                     value warn",
+                    patch = Action::set("table.change.handling.mode", "snapshot")
                 ),
             )),
         }
@@ -538,9 +540,8 @@ impl Comparer<'_> {
             false => "add it to table.exclude.list",
         };
         let remedy = format!(
-            "make sure that the table has a primary key or another replica identity, then ALTER PUBLICATION \
-             {} ADD TABLE {}; highwater connector restart {CONNECTOR_NAME}. To stop capturing the table, \
-             {leave_out}",
+            "make sure that the table has a primary key or another replica identity, then ALTER \
+             PUBLICATION {} ADD TABLE {}; {RESTART}. To stop capturing the table, {leave_out}",
             quoted(&settings.publication),
             table.name.sql()
         );

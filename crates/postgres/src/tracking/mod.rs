@@ -30,8 +30,9 @@ use std::sync::Arc;
 use highwater_cdc::route::plain_record;
 use highwater_cdc::source::Jobs;
 use highwater_cdc::task::journal::{self, Journal, Mark};
+use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Generation, Position, SourceItem, SourceRecord,
+    ConnectorError, ErrorKind, Generation, Position, SourceItem, SourceRecord,
 };
 
 use crate::error::code;
@@ -313,9 +314,9 @@ fn state_lost(topic: &str) -> ConnectorError {
         ErrorKind::Position,
         format!("topic {topic} is missing table state that the stored offset depends on"),
         format!(
-            "restore the topic; or accept the tables as they are now: highwater connector stop \
-             {CONNECTOR_NAME}; highwater offsets set {CONNECTOR_NAME} --remove publication --reason \
-             'state lost'; highwater connector resume {CONNECTOR_NAME}"
+            "restore the topic; or accept the tables as they are now: {steps}",
+            steps =
+                OffsetEdit::default().remove("publication").because("state lost").while_stopped()
         ),
     )
 }

@@ -4,8 +4,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::source::{Command, Ending};
-use highwater_connector::CONNECTOR_NAME;
-use highwater_connector::text::shell_word;
+use highwater_connector::remedy::Action;
 
 use super::Tracker;
 use super::compare::{Comparison, Drift, DriftKind, Survey};
@@ -110,8 +109,8 @@ impl Tracker {
         let response = match (scope, is_read) {
             (Scope::Empty, false) => format!("consumers keep the rows of {name}"),
             (_, false) => format!(
-                "consumers' copies are stale until you run: highwater snapshot {CONNECTOR_NAME} {}",
-                shell_word(&name.to_string())
+                "consumers' copies are stale until you run: {snapshot}",
+                snapshot = Action::snapshot(name)
             ),
             (Scope::Empty, true) => format!("consumers' copies of {name} are emptied"),
             (Scope::Partition(_), true) => "that partition is read".to_owned(),

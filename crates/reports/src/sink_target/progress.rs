@@ -110,10 +110,14 @@ struct Defects<'a> {
 
 impl<'a> Defects<'a> {
     fn of(sink: &'a ConnectorSummary) -> Self {
-        if let Some(list) = fact(sink, "tables_incomplete") {
-            return Self { names: list.split(", ").collect(), has_more: false };
+        match fact(sink, "tables_incomplete").or_else(|| fact(sink, "copies_incomplete")) {
+            Some(list) => Self { names: list.split(", ").collect(), has_more: false },
+            None => Self::of_sql_sink_0_3(sink),
         }
-        // The SQL sink's warning names one table, and counts the others.
+    }
+
+    /// Reads the warning of a worker of release 0.3.0, which names one table and counts the others.
+    fn of_sql_sink_0_3(sink: &'a ConnectorSummary) -> Self {
         let warnings = fact(sink, "warnings").unwrap_or_default().lines();
         let mut warnings = warnings.filter_map(|line| line.strip_prefix("table "));
         let Some(warning) = warnings.find(|line| line.contains("; check the copy with")) else {
@@ -336,6 +340,7 @@ mod tests {
         assert_eq!(warned("a", ""), [Stale, Following]);
         assert_eq!(warned("a", " (1 more tables are incomplete)"), [Stale, Unknown]);
         assert_eq!(warned("other", ""), [Unknown; 2]);
+        assert_eq!(states(|it| it.sink = sink_with("copies_incomplete", "a, s.b")), [Stale; 2]);
         assert_eq!(
             states(|it| it.sink = sink_with("tables_incomplete", "s.b")),
             [Following, Stale]

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::{LogRecord, SinkOffsets, SinkRecord, TopicPartition};
 use tokio::time::Instant;
 
 use super::settings::Settings;
 use super::write::{Operation, Write};
-use crate::error::change_offsets;
 
 /// Maximum number of queued records. The limit is high because records arrive from one partition at
 /// a time, and the queue must hold several partitions to write them in parallel.
@@ -64,14 +64,13 @@ impl Job {
     /// moving the partition's offset.
     pub(super) fn skip(&self) -> String {
         let TopicPartition { topic, partition } = &self.lane.0;
-        let arguments = format!(
-            "--partition kafka_topic={topic} --partition kafka_partition={partition} kafka_offset={} \
-             --allow-skip",
-            self.record.original.offset + 1
-        );
+        let edit = OffsetEdit::default()
+            .partition("kafka_topic", topic)
+            .partition("kafka_partition", partition)
+            .set("kafka_offset", self.record.original.offset + 1);
         format!(
             "skip the record, and any earlier record of its partition that was not written: {}",
-            change_offsets("set", &arguments)
+            edit.allow_skip().action().while_stopped()
         )
     }
 

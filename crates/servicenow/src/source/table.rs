@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_connector::remedy::{Action, OffsetEdit};
 use highwater_connector::{Config, ConnectorError, ErrorKind, Problem};
 use sha2::{Digest, Sha256};
 
@@ -11,7 +12,7 @@ use super::schema::Mode;
 use crate::call::Call;
 use crate::clock::Second;
 use crate::connection::{instance_name, instance_url};
-use crate::error::{Error, change_offsets};
+use crate::error::Error;
 use crate::keys::{count, ensure, name};
 use crate::query::{BaseQuery, is_name};
 
@@ -265,17 +266,16 @@ impl Table {
         let Self { name, alias, instance, fingerprint, .. } = self;
         let failure =
             error.about(ErrorKind::Source, &format!("table {name} (alias {alias}) of {instance}"));
-        let commands = match error {
-            Error::Offset(_) => change_offsets("delete", ""),
-            Error::ClockBehind { now, .. } => change_offsets(
-                "set",
-                &format!(
-                    "--partition table={name} --partition query_fingerprint={fingerprint} 'timestamp={}'",
-                    now.minus(DAY)
-                ),
-            ),
+        let action = match error {
+            Error::Offset(_) => Action::DeleteOffsets,
+            Error::ClockBehind { now, .. } => OffsetEdit::default()
+                .partition("table", name)
+                .partition("query_fingerprint", fingerprint)
+                .set("timestamp", now.minus(DAY))
+                .action(),
             _ => return failure,
         };
+        let commands = action.while_stopped();
         ConnectorError { remedy: format!("{}: {commands}", failure.remedy), ..failure }
     }
 }

@@ -1,11 +1,11 @@
 //! Chooses the next statement that changes a target table's columns to match the description of its
 //! source table.
 
-use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::{Action, RESTART};
 
 use super::mapping::{ColumnState, MappedColumn, Mapping, SourceColumn, new_name, set_aside};
 use super::step::Step;
-use crate::error::{Result, code, patch, stop};
+use crate::error::{Result, code, stop};
 use crate::record::{Identity, Membership, Shape, ShapeColumn};
 use crate::settings::{Evolution, Settings};
 use crate::sql::{Column, Table, addition, alterations, declared_type};
@@ -387,9 +387,8 @@ impl Planner<'_> {
         let what =
             format!("the source {change}, so table {} would have wrong values", self.table.name);
         let remedy = format!(
-            "let the sink apply the change: {}; or make it in the target, then run highwater connector restart \
-             {CONNECTOR_NAME}",
-            patch("schema.evolution=follow")
+            "let the sink apply the change: {}; or make it in the target, then run {RESTART}",
+            Action::set("schema.evolution", "follow")
         );
         Err(stop(code::TABLE, what, remedy))
     }

@@ -462,11 +462,12 @@ async fn own_rows(
 /// Returns the error for rows that a unique index of the target keeps rejecting.
 async fn rows_waiting(api: &dyn Server, sink: &str) -> Result<CommandError, CommandError> {
     let status = api.get(&path(sink, "/status")).await?;
-    let warning = plain(&status["tasks"][0]["highwater"]["facts"]["warnings"]);
-    let what = format!(
-        "the target lacks rows of the source: {}",
-        warning.split(", and wait").next().unwrap_or_default()
-    );
+    let facts = &status["tasks"][0]["highwater"]["facts"];
+    let cause = match facts["table_waiting"].as_str() {
+        Some(table) => format!("rows of table {table} violate a unique index"),
+        None => plain(&facts["warnings"]),
+    };
+    let what = format!("the target lacks rows of the source: {cause}");
     let remedy =
         format!("drop the index in the target, or correct the rows in the source; then {RETRY}");
     Ok(incomplete(&what, remedy))

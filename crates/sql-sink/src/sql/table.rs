@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use serde::{Deserialize, Serialize};
 
 use super::{ValueList, join, literal};
-use crate::error::{Cause, Result, SinkError, bad_record, code, patch, stop};
+use crate::error::{Cause, Result, SinkError, bad_record, code, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
 use crate::sql::Dialect as _;
@@ -153,7 +154,8 @@ impl Binding {
             let (found, is_key) = (table.column(engine, &wanted.name), shape.key.contains(&at));
             if found.is_none() && (is_key || wanted.column_type.kind != SqlType::Unknown) {
                 let what = format!("table {} has no column {}", table.name, wanted.name);
-                let remedy = format!("add the column, or {}", patch("schema.evolution=basic"));
+                let remedy =
+                    format!("add the column, or {}", Action::set("schema.evolution", "basic"));
                 return Err(stop(code::TABLE, what, remedy));
             }
             let written = found.filter(|column| is_key || !column.is_generated);
@@ -344,8 +346,8 @@ fn lacks_label(column: &Column, text: &str) -> bool {
 fn unconverted_error(column: &Column, cell: &Cell, unconverted: Unconverted) -> SinkError {
     let Unconverted { reason, setting, effect } = unconverted;
     let mut error = unfit_error(column, cell, Unfit::Other(reason));
-    if let Some(setting) = setting {
-        error.remedy = format!("{effect}: {}; or {}", patch(setting), error.remedy);
+    if let Some((key, value)) = setting {
+        error.remedy = format!("{effect}: {}; or {}", Action::set(key, value), error.remedy);
     }
     error
 }
@@ -363,8 +365,10 @@ fn unfit_error(column: &Column, cell: &Cell, unfit: Unfit) -> SinkError {
         Unfit::Other(why) => bad_record(what(why)).caused_by(cause),
         Unfit::FractionalSeconds => {
             let mut error = bad_record(what("it has more fractional digits")).caused_by(cause);
-            error.remedy =
-                format!("allow the sink to cut them off: {}", patch("time.truncate.enabled=true"));
+            error.remedy = format!(
+                "allow the sink to cut them off: {}",
+                Action::set("time.truncate.enabled", "true")
+            );
             error
         }
     }

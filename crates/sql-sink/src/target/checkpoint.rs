@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use highwater_cdc::apply::{Applied, LastRecord, PositionLost, StoredMarks};
+use highwater_connector::remedy::Action;
 use highwater_connector::{CONNECTOR_NAME, TopicPartition};
 
 use super::Target;
-use crate::error::{Result, SinkError, code, patch, position_lost, retry, stop};
+use crate::error::{Result, SinkError, code, position_lost, retry, stop};
 use crate::record::TableName;
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
 use crate::types::Engine;
@@ -271,7 +272,10 @@ impl Target {
             let remedy = format!(
                 "give them different tables with collection.name.format; or merge them on purpose: {}; or, if the first \
                  is no longer copied: DELETE FROM {TABLES} WHERE target_table = {name}",
-                patch("truncate.enabled=false snapshot.delete.enabled=false")
+                Action::set_all(&[
+                    ("truncate.enabled", "false"),
+                    ("snapshot.delete.enabled", "false")
+                ])
             );
             return Err(stop(code::TABLE, what, remedy));
         }

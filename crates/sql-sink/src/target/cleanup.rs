@@ -7,11 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{CONNECTOR_NAME, Retry};
+use highwater_connector::Retry;
+use highwater_connector::remedy::{Action, RESTART};
 
 use super::Target;
 use super::checkpoint::TABLES;
-use crate::error::{Result, SinkError, code, patch, stop};
+use crate::error::{Result, SinkError, code, stop};
 use crate::settings::Settings;
 use crate::sql::{Binding, Statement, literal};
 use crate::types::Engine;
@@ -292,7 +293,7 @@ fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> SinkE
         names(cleanup),
         link.description
     );
-    let restart = format!(", then run highwater connector restart {CONNECTOR_NAME}");
+    let restart = format!(", then run {RESTART}");
     let suspend = match grant {
         "" => String::new(),
         _ => format!("; or let the sink suspend it: {grant}{restart}"),
@@ -300,7 +301,7 @@ fn reaches_other_table(cleanup: &Cleanup<'_>, link: &Link, grant: &str) -> SinkE
     let remedy = format!(
         "remove it: {}{restart}{suspend}; or allow such changes: {}",
         link.removal,
-        patch("cleanup.cascade.enabled=true")
+        Action::set("cleanup.cascade.enabled", "true")
     );
     stop(code::TABLE, what, remedy)
 }

@@ -2,8 +2,9 @@
 //!
 //! That command records its phase as JSON, in the row of `highwater_tables` named `=cutover`.
 
-use highwater_connector::CONNECTOR_NAME;
 use serde_json::Value;
+
+use highwater_connector::remedy::RESTART;
 
 use super::Target;
 use super::checkpoint::TABLES;
@@ -29,9 +30,9 @@ impl Target {
             "CUTOVER_REFUSED",
             "a cut-over has stopped this connector, so applications may be using the target",
             format!(
-                "run highwater cutover with --finish or --apply-changes; or, to let the source overwrite the \
-                 target again, run DELETE FROM {TABLES} WHERE {row} in the target, and then highwater \
-                 connector restart {CONNECTOR_NAME}"
+                "run highwater cutover with --finish or --apply-changes; or, to let the source \
+                 overwrite the target again, run DELETE FROM {TABLES} WHERE {row} in the target, \
+                 and then {RESTART}"
             ),
         ))
     }

@@ -13,6 +13,7 @@ mod postgres;
 mod source_check;
 
 use bytes::Bytes;
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, Generation, Retry};
 use highwater_database::{Address, TextRows as Rows};
 
@@ -23,7 +24,7 @@ pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissa
 use self::mysql::MySql;
 use self::postgres::Postgres;
 pub(crate) use self::source_check::{Likeness, writes_to_source};
-use crate::error::{Result, SinkError, code, patch, retry, stop};
+use crate::error::{Result, SinkError, code, retry, stop};
 use crate::record::TableName;
 use crate::settings::Settings;
 use crate::sql::{Binding, CopyIn, Statement, Table};
@@ -238,7 +239,7 @@ pub(crate) fn not_defined(error: SinkError, sql: &str) -> SinkError {
 fn login_refused(what: String) -> SinkError {
     let remedy = format!(
         "check connection.url, connection.username and connection.password; {}",
-        patch("connection.password=PASSWORD")
+        Action::set("connection.password", "PASSWORD")
     );
     stop(code::LOGIN, what, remedy)
 }
@@ -246,7 +247,7 @@ fn login_refused(what: String) -> SinkError {
 fn foreign_key_error(what: String) -> SinkError {
     let remedy = format!(
         "a snapshot reads tables in any order, so drop the foreign key until it ends, or run {}",
-        patch("foreign.key.checks=false")
+        Action::set("foreign.key.checks", "false")
     );
     crate::error::bad_record(what).with_remedy(remedy)
 }

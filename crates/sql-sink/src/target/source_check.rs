@@ -5,9 +5,10 @@
 //! the target server's own log.
 
 use highwater_connector::Retry;
+use highwater_connector::remedy::Action;
 
 use super::{Rows, Target};
-use crate::error::{Result, SinkError, code, patch, stop};
+use crate::error::{Result, SinkError, code, stop};
 use crate::record::{Provenance, TableName};
 use crate::sql::Dialect as _;
 use crate::sql::literal;
@@ -161,8 +162,8 @@ pub(crate) fn writes_to_source(table: &TableName) -> SinkError {
     let remedy = format!(
         "point connection.url at the copy: {}; or choose other tables with collection.name.format; or, only if \
          the target is another server: {}",
-        patch("connection.url=URL"),
-        patch("source.check.enabled=false")
+        Action::set("connection.url", "URL"),
+        Action::set("source.check.enabled", "false")
     );
     stop(code::TABLE, what, remedy)
 }

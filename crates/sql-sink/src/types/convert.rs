@@ -67,11 +67,14 @@ pub(crate) struct Unconverted {
     pub(crate) reason: &'static str,
     /// The setting that would convert the value, such as `convert.zero.dates=null`. `None` if no
     /// setting can convert it for this column.
-    pub(crate) setting: Option<&'static str>,
+    pub(crate) setting: Option<Setting>,
     /// A phrase for the error message that says what the suggested setting would do, such as "store
     /// NULL instead".
     pub(crate) effect: &'static str,
 }
+
+/// A configuration key and its value.
+type Setting = (&'static str, &'static str);
 
 type Outcome = Result<Option<Converted>, Unconverted>;
 
@@ -92,7 +95,7 @@ fn converted(rule: Rule, value: Option<String>) -> Outcome {
     Ok(Some(Converted { rule, value }))
 }
 
-const fn needs(reason: &'static str, effect: &'static str, setting: &'static str) -> Outcome {
+const fn needs(reason: &'static str, effect: &'static str, setting: Setting) -> Outcome {
     Err(Unconverted { reason, setting: Some(setting), effect })
 }
 
@@ -149,7 +152,7 @@ fn without_nul(rules: &Rules, replaced: impl Fn(&str) -> String) -> Outcome {
         None => needs(
             "it has a NUL character",
             "remove such characters",
-            "convert.nul.characters=remove",
+            ("convert.nul.characters", "remove"),
         ),
     }
 }
@@ -181,11 +184,11 @@ fn zero_date(rules: &Rules, column: Destination<'_>) -> Outcome {
         (ZeroDates::Epoch | ZeroDates::NullOrEpoch, _) => {
             converted(Rule::ZeroDate, Some(epoch.to_owned()))
         }
-        (ZeroDates::Error, true) => needs(reason, STORE_NULL, "convert.zero.dates=null"),
+        (ZeroDates::Error, true) => needs(reason, STORE_NULL, ("convert.zero.dates", "null")),
         (ZeroDates::Error | ZeroDates::Null, false) => needs(
             reason,
             "store NULL instead, or 1970-01-01 in a NOT NULL column like this one",
-            "convert.zero.dates=null_or_epoch",
+            ("convert.zero.dates", "null_or_epoch"),
         ),
     }
 }
@@ -198,7 +201,7 @@ fn boolean(rules: &Rules, text: &str) -> Outcome {
         Ok(..0 | 2..) => needs(
             "it is neither 0 nor 1",
             "store true for every number except 0",
-            "convert.tinyint.as.boolean=true",
+            ("convert.tinyint.as.boolean", "true"),
         ),
         _ => Ok(None),
     }
@@ -221,9 +224,11 @@ fn infinity(rules: &Rules, text: &str, column: Destination<'_>) -> Outcome {
         (_, Some(_)) => needs(
             reason,
             "store the column's largest or smallest value for an infinity, and NULL for NaN",
-            "convert.infinities=clamp",
+            ("convert.infinities", "clamp"),
         ),
-        (_, None) if column.is_nullable => needs(reason, STORE_NULL, "convert.infinities=null"),
+        (_, None) if column.is_nullable => {
+            needs(reason, STORE_NULL, ("convert.infinities", "null"))
+        }
         (_, None) => no_rule(reason),
     }
 }
@@ -249,7 +254,7 @@ fn has_long_json_number(document: &str) -> bool {
     serde_json::from_str(document).is_ok_and(|document| !keeps_numbers(&document))
 }
 
-const ROUND: &str = "convert.long.decimals=round";
+const ROUND: Setting = ("convert.long.decimals", "round");
 
 fn decimal(
     rules: &Rules,
@@ -277,7 +282,7 @@ fn decimal(
         (None, _) => needs(
             "it is out of range",
             "store NULL for such numbers, and round long fractions",
-            "convert.long.decimals=round_or_null",
+            ("convert.long.decimals", "round_or_null"),
         ),
     }
 }
@@ -313,11 +318,11 @@ mod tests {
         else {
             return ("", text.to_owned());
         };
-        let rules = Rules::read(|key| setting.strip_prefix(key)?.strip_prefix('='));
+        let rules = Rules::read(|key| (key == setting.0).then_some(setting.1));
         let key = convert(&rules, text, T::Integer(8), Destination { is_key: true, ..column });
         assert_eq!(key.unwrap_err().setting, None);
         let value = convert(&rules, text, T::Integer(8), column).unwrap().unwrap().value;
-        (setting.split_once('=').unwrap().1, value.unwrap_or("NULL".to_owned()))
+        (setting.1, value.unwrap_or("NULL".to_owned()))
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
+use highwater_connector::remedy;
 use highwater_connector::text::row_data;
 use highwater_connector::{LogRecord, Retry, SinkContext, SinkRecord, TopicPartition};
 
@@ -17,7 +18,7 @@ use super::status::Counts;
 use super::tables::{Destination, Tables};
 use super::waiting::Waiting;
 use super::{Entry, Item, is_cleanup};
-use crate::error::{Result, SinkError, bad_record, code, patch, unreadable};
+use crate::error::{Result, SinkError, bad_record, code, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
 use crate::schema::Follower;
@@ -433,7 +434,7 @@ fn unplaced_tombstone(record: &LogRecord) -> Option<Box<SinkError>> {
         format!("it deletes a row of {table}, but no earlier record shows which table is its copy");
     let remedy = format!(
         "delete the row in the target yourself, and skip the record: {}",
-        patch("errors.tolerance=all")
+        remedy::Action::set("errors.tolerance", "all")
     );
     Some(Box::new(bad_record(what).with_remedy(remedy)))
 }

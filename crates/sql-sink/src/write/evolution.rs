@@ -7,7 +7,8 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{CONNECTOR_NAME, Retry};
+use highwater_connector::Retry;
+use highwater_connector::remedy::RESTART;
 
 use super::apply::Applier;
 use crate::error::{Cause, Result, SinkError, code, retry};
@@ -464,7 +465,7 @@ fn mapped(
 fn dropping_keys(mut error: SinkError, removals: &[String]) -> SinkError {
     if !removals.is_empty() {
         error.remedy = format!(
-            "drop the foreign keys that prevent it: {}, then run highwater connector restart {CONNECTOR_NAME}",
+            "drop the foreign keys that prevent it: {}, then run {RESTART}",
             removals.join("; ")
         );
     }

@@ -5,8 +5,10 @@
 
 use std::collections::HashSet;
 
+use highwater_connector::remedy;
+
 use super::{Entry, Item};
-use crate::error::{SinkError, bad_record, patch};
+use crate::error::{SinkError, bad_record};
 use crate::record::{Action, Cell, Change, Row, Shape};
 
 /// Merges the delete record and the create record of a primary key change into one update, if the
@@ -88,7 +90,7 @@ fn value_lost() -> SinkError {
     let remedy = format!(
         "skip such records: {}; then request a snapshot of the table, which restores their rows. To prevent \
          this, read a trail, or make the source log whole rows",
-        patch("errors.tolerance=all")
+        remedy::Action::set("errors.tolerance", "all")
     );
     bad_record(what).with_remedy(remedy)
 }

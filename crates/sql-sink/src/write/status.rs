@@ -89,6 +89,10 @@ impl Status {
         let dropped = self.defects.iter().filter(|(_, defect)| **defect == Defect::Dropped);
         let names: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
         let recreated = (!names.is_empty()).then(|| ("tables_recreated", names.join(", ")));
-        all.map(|(name, count)| (name, count.to_string())).chain(recreated).chain(warning).collect()
+        let names: Vec<_> = self.defects.keys().map(String::as_str).collect();
+        let copies = (!names.is_empty()).then(|| ("copies_incomplete", names.join(", ")));
+        let waiting = self.waiting_rows.as_ref().map(|(_, table)| ("table_waiting", table.clone()));
+        let texts = [waiting, copies, recreated, warning].into_iter().flatten();
+        all.map(|(name, count)| (name, count.to_string())).chain(texts).collect()
     }
 }

@@ -5,10 +5,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use highwater_connector::Generation;
+use highwater_connector::remedy;
 
 use super::apply::Applier;
 use super::evolution::{Mode, Placement};
-use crate::error::{Result, code, patch, retry, stop};
+use crate::error::{Result, code, retry, stop};
 use crate::evolve::{Mapping, Planner};
 use crate::record::{Action, Change, Shape, TableName};
 use crate::settings::{Evolution, InsertMode, Settings, WriteMode};
@@ -187,8 +188,10 @@ impl Applier {
             },
             None if !shape.is_complete || !creates_table(&settings, action) => return Ok(None),
             None if !settings.creates_tables => {
-                let (allow, ddl) =
-                    (patch("schema.evolution=basic"), creation(engine, collation, shape, None));
+                let (allow, ddl) = (
+                    remedy::Action::set("schema.evolution", "basic"),
+                    creation(engine, collation, shape, None),
+                );
                 let remedy = format!("let the sink create it: {allow}; or run {ddl}");
                 return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));
             }

@@ -16,13 +16,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
+use highwater_connector::remedy;
 use highwater_connector::{Retry, TopicPartition};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applier;
 use super::{Entry, is_from_snapshot};
-use crate::error::{Result, SinkError, bad_record, code, patch, stop};
+use crate::error::{Result, SinkError, bad_record, code, stop};
 use crate::record::{Action, Row, Shape, TableName};
 use crate::sql::whole_row::{self, Listing, Values};
 use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement, Table, steps};
@@ -393,7 +394,11 @@ impl Applier {
             format!(
                 "restore the settings under which they wait: {}. If the topics have several partitions, also \
                  set tasks.max to their number",
-                patch("unique.checks.deferred=true write.mode=mirror insert.mode=upsert")
+                remedy::Action::set_all(&[
+                    ("unique.checks.deferred", "true"),
+                    ("write.mode", "mirror"),
+                    ("insert.mode", "upsert")
+                ])
             ),
         ))
     }

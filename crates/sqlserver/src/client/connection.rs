@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use futures_util::stream::BoxStream;
-use highwater_cdc::source::patch_command;
+use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::text::row_data;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::{ConnectorError, ErrorKind};
 use tiberius::error::Error;
 use tiberius::{Client, ColumnData, EncryptionLevel, ToSql};
 use tokio::net::TcpStream;
@@ -333,10 +333,9 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
     let what = format!("cannot log in to database {database} at {host}:{port}: {text}");
     let stop = |remedy| ConnectorError::stop(code::LOGIN, ErrorKind::Source, &what, remedy);
     match error {
-        _ if rejects_credentials(&error) => stop(format!(
-            "check database.user and database.password, then: highwater connector restart \
-                 {CONNECTOR_NAME}"
-        )),
+        _ if rejects_credentials(&error) => {
+            stop(format!("check database.user and database.password, then: {RESTART}"))
+        }
         // The database is also unavailable during a failover or a restore.
         Error::Server(error) if error.code() == 4_060 => ConnectorError {
             remedy: format!(
@@ -349,7 +348,7 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
         _ if lacks_tls => stop(format!(
             "enable TLS on the server (in a URL, encrypt=disable connects without TLS); or, to \
              connect without it: {}",
-            patch_command("driver.encrypt=disable")
+            Action::set("driver.encrypt", "disable")
         )),
         Error::Tls(_) if text.contains("invalid dns name") => stop(
             "set driver.hostNameInCertificate to a DNS name of the server's certificate".to_owned(),
@@ -357,14 +356,14 @@ fn refusal(login: &Login, error: Error) -> ConnectorError {
         error if is_certificate_failure(&error) => stop(format!(
             "set driver.trustStore to the PEM file of the server's CA (in a URL, add trustStore=FILE, or \
                  trustServerCertificate=true to skip the check); or, to skip the check: {}",
-            patch_command("driver.trustServerCertificate=true")
+            Action::set("driver.trustServerCertificate", "true")
         )),
         // Windows closes the connection instead of sending an alert, as a server that restarts does.
         Error::Tls(_) | Error::Io { .. } if is_handshake_failure(&text) => ConnectorError {
             remedy: format!(
                 "enable TLS 1.2 or 1.3 on the server, with an ECDHE cipher suite that uses AES-GCM or \
                  ChaCha20; or, to send the password and all data unencrypted: {}",
-                patch_command("driver.encrypt=disable")
+                Action::set("driver.encrypt", "disable")
             ),
             ..transient(format!(
                 "{what}; if this persists, the server probably has none of the TLS versions and \

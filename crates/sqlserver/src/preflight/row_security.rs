@@ -1,7 +1,7 @@
 //! Detects row-level security policies. A policy silently filters the rows of a snapshot, but does
 //! not filter change tables.
 
-use highwater_cdc::source::patch_command;
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind, Finding};
 
 use super::advice;
@@ -37,7 +37,7 @@ pub(crate) async fn filtered(
         let remedy = format!(
             "make the policy's function accept all rows for login {user}, and set {setting} to \
              confirm that; then: {}",
-            patch_command(&setting)
+            Action::set(POLICY_EXEMPT, true)
         );
         ConnectorError::stop(code::PERMISSION, ErrorKind::Source, what, remedy)
     }))

@@ -2,8 +2,8 @@
 
 use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::source::Name as _;
-use highwater_connector::text::shell_word;
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Finding, Severity};
+use highwater_connector::remedy::Action;
+use highwater_connector::{ConnectorError, Finding, Severity};
 
 use super::{advice, row_security};
 use crate::catalog::instances::{Known, choose};
@@ -241,8 +241,8 @@ pub(crate) fn warnings(
             let sql = retire.into_iter().chain([remedy::add_instance(name, newest)]).collect();
             let mut finding = advice(what, "their values are not delivered", database, sql);
             finding.remedy += &format!(
-                "; then, if the status reports the table as stale: highwater snapshot {CONNECTOR_NAME} {}",
-                shell_word(&table.to_string())
+                "; then, if the status reports the table as stale: {snapshot}",
+                snapshot = Action::snapshot(table)
             );
             findings.push(finding);
         } else if let Some((old, sql)) = old.zip(retire) {

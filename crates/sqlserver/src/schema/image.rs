@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cdc::encode::TimeMode;
 use highwater_cdc::schema::{ColumnSchema, LogicalType};
-use highwater_cdc::source::{RowFault, SourceRow, SourceSettings, patch_command};
+use highwater_cdc::source::{RowFault, SourceRow, SourceSettings};
 use highwater_cdc::{Cell, Row, Scratch, ValueError};
+use highwater_connector::remedy::Action;
 use tiberius::ColumnData;
 
 use super::value::{Style, is_null, size, text, wrapped_limit};
@@ -164,7 +165,7 @@ impl SourceRow for Image<'_> {
             Some(_) => format!(
                 "for a time outside the years 1678 to 2261, which nanoseconds cannot hold, use text \
                  for all times: {}",
-                patch_command("time.precision.mode=isostring")
+                Action::set("time.precision.mode", "isostring")
             ),
         };
         RowFault { cause, fix }

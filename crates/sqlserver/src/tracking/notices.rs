@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use highwater_cdc::schema::{CHANGES_REPLACED, Dialect, Key, Resolved, SchemaChange, TableSchema};
 use highwater_cdc::settings::ChangeHandling;
-use highwater_cdc::source::{Job, NoRow, StoredOffset as _, TableJobs, patch_command};
+use highwater_cdc::source::{Job, NoRow, StoredOffset as _, TableJobs};
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
+use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind, TableDescription};
 
 use super::state::{Cursor, JobId};
@@ -275,8 +276,8 @@ impl SqlServer {
             ChangeHandling::Fail => {
                 let remedy = format!(
                     "to read the table again: {}; or, to continue without those changes: {}",
-                    patch_command("table.change.handling.mode=snapshot"),
-                    patch_command("table.change.handling.mode=warn")
+                    Action::set("table.change.handling.mode", "snapshot"),
+                    Action::set("table.change.handling.mode", "warn")
                 );
                 Err(ConnectorError::stop(code::TABLE_CHANGED, ErrorKind::Data, what, remedy))
             }

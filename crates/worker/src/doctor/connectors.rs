@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_connector::remedy::{Action, RESUME};
 use highwater_connector::{ErrorKind, Finding, Severity, TopicPartition};
 use tokio::task::JoinSet;
 
@@ -212,7 +213,7 @@ fn of_part(status: &Status, impact: Impact) -> Option<Finding> {
                 status.since
             ),
             impact.at_rest,
-            format!("highwater connector resume {}", highwater_connector::CONNECTOR_NAME),
+            RESUME.to_string(),
         )),
         _ => None,
     }
@@ -245,10 +246,7 @@ fn of_transforms(herder: &Herder, name: &str) -> Option<Finding> {
             "TRANSFORM_WITHOUT_EFFECT",
             Vec::from_iter(warnings).join("; "),
             "records pass unchanged, including any value that the transform was meant to hide",
-            format!(
-                "correct or remove the transform; highwater connector show {} lists its keys",
-                highwater_connector::CONNECTOR_NAME
-            ),
+            format!("correct or remove the transform; {show} lists its keys", show = Action::Show),
         )
     })
 }

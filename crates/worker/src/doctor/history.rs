@@ -1,6 +1,6 @@
 //! The doctor's finding for a sink that started after retention had deleted part of its trail.
 
-use highwater_cdc::source::patch_command;
+use highwater_connector::remedy::Action;
 use highwater_connector::{Finding, Severity};
 
 use crate::herder::Herder;
@@ -16,7 +16,7 @@ pub(super) fn examine(herder: &Herder, name: &str) -> Option<Finding> {
         "the target lacks those changes, because no source connector was set to read the existing rows",
         format!(
             "if the target needs every row, request a snapshot of the source's tables; then end this warning: {}",
-            patch_command("begin=earliest")
+            Action::set("begin", "earliest")
         ),
     ))
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use highwater_cdc::rules::Warning;
-use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
+use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::{Finding, Severity};
 
 use crate::herder::Herder;
 
@@ -28,9 +29,7 @@ fn of_receiver(herder: &Herder, name: &str) -> Option<Finding> {
         "WEBHOOK_COPY_DIFFERS",
         what,
         "a receiver that keeps a copy of the table may differ from the source",
-        format!(
-            "repair the copy, then clear this warning with: highwater connector restart {CONNECTOR_NAME}"
-        ),
+        format!("repair the copy, then clear this warning with: {RESTART}"),
     ))
 }
 
@@ -41,7 +40,7 @@ fn of_dead_letters(count: u64) -> Finding {
         "DEAD_LETTERS_PENDING",
         format!("{count} {subject} neither replayed nor dismissed"),
         "the target lacks these records, and the dead-letter topic keeps them only for its retention time",
-        format!("highwater dead-letters list {CONNECTOR_NAME}"),
+        Action::DeadLetters.to_string(),
     )
 }
 

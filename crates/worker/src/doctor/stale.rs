@@ -1,8 +1,9 @@
 //! The doctor's finding for stale tables: source tables whose downstream copies no longer match the
 //! source.
 
+use highwater_connector::remedy::Action;
 use highwater_connector::text::shell_word;
-use highwater_connector::{CONNECTOR_NAME, Finding, Severity, StaleTable};
+use highwater_connector::{Finding, Severity, StaleTable};
 use serde_json::Value;
 
 use crate::herder::Herder;
@@ -62,14 +63,14 @@ fn finding(stale: &[StaleTable]) -> Option<Finding> {
     sentences.extend(
         (stale.len() > NAMED).then(|| format!("{} more tables are stale", stale.len() - NAMED)),
     );
-    let tables: Vec<_> = named.iter().map(|stale| shell_word(&stale.table)).collect();
+    let tables: Vec<_> = named.iter().map(|stale| stale.table.clone()).collect();
     (!stale.is_empty()).then(|| {
         Finding::new(
             Severity::Warning,
             "TABLE_STALE",
             sentences.join("; "),
             "consumers' copies differ from the source until a snapshot of the whole table completes",
-            format!("highwater snapshot {CONNECTOR_NAME} {}", tables.join(" ")),
+            Action::Snapshot(tables).to_string(),
         )
     })
 }

@@ -3,7 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, ErrorKind};
+use highwater_connector::remedy::{Action, RESTART};
+use highwater_connector::{ConnectorError, ErrorKind};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
@@ -57,14 +58,15 @@ impl Blocked {
             cause: ConnectorError::stop(STANDS_STILL, kind, what, remedy),
             since,
         };
-        let restart = || format!("highwater connector restart {CONNECTOR_NAME}");
+        let restart = || RESTART.to_string();
         let silent = status.stall.since().zip(status.stall.silence(now)).map(|(since, what)| {
             still(since, ErrorKind::Log, what, "check the log: highwater doctor".to_owned())
         });
         let of_target = |since_ms, what: &str| {
             let since = lasting(since_ms, now)?;
             let remedy = format!(
-                "fix the target; the sink continues by itself: highwater connector show {CONNECTOR_NAME}"
+                "fix the target; the sink continues by itself: {show}",
+                show = Action::Show
             );
             Some(still(since, ErrorKind::Sink, format!("{what} since {since:.0}"), remedy))
         };

@@ -1,6 +1,7 @@
 //! The statuses of connectors and tasks on other workers: their last report, and whether the worker
 //! is still in the group.
 
+use highwater_connector::remedy::{RESTART, RESUME};
 use highwater_connector::{Finding, Severity};
 use serde_json::{Map, Value, json};
 
@@ -122,7 +123,7 @@ impl RemoteStatus {
                 NOT_RUNNING,
                 format!("{}, as reported by {worker_id}", state.name().to_lowercase()),
                 impact.at_rest,
-                format!("highwater connector resume {}", highwater_connector::CONNECTOR_NAME),
+                RESUME.to_string(),
             )),
             State::Unassigned | State::Running => None,
         }
@@ -135,10 +136,7 @@ impl RemoteStatus {
             code: "TASK_FAILED_ELSEWHERE".to_owned(),
             what: redactor.text(&headline),
             kept: "the stored position and everything already in the log".to_owned(),
-            remedy: format!(
-                "fix the reported error, then highwater connector restart {}",
-                highwater_connector::CONNECTOR_NAME
-            ),
+            remedy: format!("fix the reported error, then {RESTART}"),
         }
     }
 

@@ -1,10 +1,23 @@
 //! Adds restart instructions to the advice in an error that leaves a task FAILED.
 
-use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
+use highwater_connector::remedy::{Action, RESTART, actions};
+use highwater_connector::{ConnectorError, Retry};
 
-/// Substrings which show that an error's advice already tells the user how to restart the task,
-/// directly or through a command that prints the restart command.
-const STARTS: [&str; 3] = ["highwater connector ", " --dry-run", " --resume"];
+/// Returns true if the action starts the task, leads to the command that does, or replaces a restart.
+fn replaces_restart(action: &Action) -> bool {
+    match action {
+        Action::Move(edit) => edit.resumes || edit.is_dry_run,
+        Action::Resume
+        | Action::Stop
+        | Action::Show
+        | Action::Update
+        | Action::Patch(_)
+        | Action::Unset(_)
+        | Action::Skip { .. }
+        | Action::Delete { .. } => true,
+        _ => false,
+    }
+}
 
 /// Rewrites the advice in the error of a FAILED task. A failed task does not retry by itself, so
 /// the advice must tell the user to restart the task and must not promise a retry.
@@ -17,13 +30,13 @@ pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
         error.remedy = format!("retries stopped because errors.retry.timeout expired: {advice}");
     }
     let remedy = &mut error.remedy;
-    let command = format!("highwater connector restart {CONNECTOR_NAME}");
+    let advised: Vec<_> = actions(remedy).collect();
     let end_of = |words: &str| Some(remedy.rfind(words)? + words.len());
     match end_of("restart the connector").or_else(|| end_of("restart the task")) {
-        _ if remedy.contains("highwater connector restart ") => {}
-        Some(end) => remedy.insert_str(end, &format!(" ({command})")),
-        None if STARTS.iter().any(|it| remedy.contains(it)) => {}
-        None => *remedy = format!("{remedy}; then {command}"),
+        _ if advised.contains(&Action::Restart) => {}
+        Some(end) => remedy.insert_str(end, &format!(" ({RESTART})")),
+        None if advised.iter().any(replaces_restart) => {}
+        None => *remedy = format!("{remedy}; then {RESTART}"),
     }
     error
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::{self as connector, CONNECTOR_NAME, OperatorAction, start_over_remedy};
+use highwater_connector::remedy;
+use highwater_connector::{self as connector, OperatorAction, start_over_remedy};
 
 use super::{Cursor, Ending, Job, Jobs};
 use crate::debezium::{self, Action};
@@ -250,7 +251,8 @@ pub fn plan_action(
     // A first start skips older signals.
     if !has_state {
         let remedy = format!(
-            "retry when highwater connector show {CONNECTOR_NAME} reports that the connector is running"
+            "retry when {show} reports that the connector is running",
+            show = remedy::Action::Show
         );
         return Err(invalid("the connector has not stored the state of its tables yet", remedy));
     }

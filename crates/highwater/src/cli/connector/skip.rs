@@ -3,6 +3,7 @@
 
 use axum::http::Method;
 use highwater_cdc::skip::{SKIP_ROWS, SkipList};
+use highwater_connector::remedy::{Action, actions};
 use highwater_connector::text::{ROW_DATA_HIDDEN, show_row_data};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::configs::reconfigure;
@@ -26,9 +27,8 @@ pub(super) async fn run(
     let config = api.get(&format!("{path}/config")).await?;
     let stored = config[SKIP_ROWS].as_str().unwrap_or_default();
     let is_stopped_at = |row: &str| {
-        let mut errors =
-            output::items(&status["tasks"]).iter().filter_map(|it| it["trace"].as_str());
-        errors.any(|error| error.contains(&format!(" --row {row} ")))
+        let errors = output::items(&status["tasks"]).iter().filter_map(|it| it["trace"].as_str());
+        errors.flat_map(actions).any(|it| matches!(it, Action::Skip { row: own, .. } if own == row))
     };
     if stored == ROW_DATA_HIDDEN || is_stopped_at(ROW_DATA_HIDDEN) {
         let what = "permission denied: skipping a row needs the admin role";

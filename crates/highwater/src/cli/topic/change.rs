@@ -54,18 +54,26 @@ fn not_made(topic: &str, error: &KafkaError) -> CommandError {
             ("LOG_INVALID_PARTITIONS", "choose another value for --partitions")
         }
         // Other storage errors have the same Kafka code, and leave the outcome open.
-        KafkaError::Refused { detail, .. } if detail.starts_with(": LOG_NO_SPACE") => (
+        error if log_message(error, "LOG_NO_SPACE").is_some() => (
             "LOG_NO_SPACE",
             "free space, then retry; highwater topic list shows the size of each topic",
         ),
         error => return change_failure(error, &show(topic)),
     };
-    let what = match error {
+    let what = log_message(error, code).unwrap_or_else(|| broker_message(error));
+    CommandError::unchanged(Exit::Refused, code, what).remedy(remedy)
+}
+
+fn broker_message(error: &KafkaError) -> &str {
+    match error {
         KafkaError::Refused { detail, .. } => detail.trim_start_matches(": "),
         _ => "",
-    };
-    let what = what.strip_prefix(code).map_or(what, |what| what.trim_start_matches(": "));
-    CommandError::unchanged(Exit::Refused, code, what).remedy(remedy)
+    }
+}
+
+/// Returns the embedded log's message if it has this code. Kafka's protocol has no field for it.
+fn log_message<'a>(error: &'a KafkaError, code: &str) -> Option<&'a str> {
+    Some(broker_message(error).strip_prefix(code)?.trim_start_matches(": "))
 }
 
 fn show(topic: &str) -> String {
@@ -190,8 +198,8 @@ async fn alter(
 ) -> Result<(), CommandError> {
     cluster.reach().await?;
     cluster.admin.alter_topic(topic, changes).await.map_err(|error| match &error {
-        KafkaError::Refused { detail, .. } if error.is(ErrorCode::INVALID_CONFIG) => {
-            let what = detail.trim_start_matches(": ").to_owned();
+        KafkaError::Refused { .. } if error.is(ErrorCode::INVALID_CONFIG) => {
+            let what = broker_message(&error);
             CommandError::unchanged(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
                 .remedy(format!("highwater topic show {topic} --output json lists every setting"))
         }

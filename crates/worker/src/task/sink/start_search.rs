@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_cdc::baseline::{Answer, Filter, Start};
-use highwater_cdc::source::patch_command;
+use highwater_connector::remedy::Action;
 use highwater_connector::{Begin, ConnectorError, ErrorKind, TopicPartition, schema_topic};
 use highwater_kafka::{KafkaError, OffsetSpec};
 use tokio::sync::watch;
@@ -144,7 +144,7 @@ impl StartSearch {
                     let what = format!("the sink cannot start from a snapshot: {why}");
                     let remedy = format!(
                         "to read only the retained records: {}",
-                        patch_command("begin=earliest")
+                        Action::set("begin", "earliest")
                     );
                     let kind = ErrorKind::Configuration;
                     return Err(ConnectorError::stop("BASELINE_FAILED", kind, what, remedy));

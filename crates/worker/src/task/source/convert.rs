@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::ConnectorError;
+use highwater_connector::{ConnectorError, ErrorKind, Retry};
 use highwater_kafka::OutgoingRecord;
 use highwater_transforms::Record;
 use tokio::time::Instant;
@@ -29,6 +29,12 @@ pub(crate) enum Outcome {
 pub(crate) struct Attempts {
     since: Option<Instant>,
     count: u32,
+}
+
+/// Returns true for a permanent error in one record. The converter returns it without advice on
+/// skipping, which depends on whether the record is a row of a database.
+pub(super) fn is_skippable(error: &ConnectorError) -> bool {
+    error.kind == ErrorKind::Data && error.retry == Retry::Never
 }
 
 /// Transforms and converts a source's records, and applies the error tolerance.
@@ -97,7 +103,8 @@ impl SourceConverter {
             }
             ToleranceDecision::Stop => {
                 self.meter.record_failures.one();
-                Err(or_tolerated(failure.error))
+                let error = failure.error;
+                Err(if is_skippable(&error) { error } else { or_tolerated(error) })
             }
         }
     }

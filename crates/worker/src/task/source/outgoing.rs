@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER,
-    SourceRecord, ValueFormat,
+    ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER, SourceRecord,
+    ValueFormat,
 };
 use highwater_kafka::OutgoingRecord;
 
@@ -107,9 +108,11 @@ pub(crate) fn too_large(
     // The record's positions and times can have more digits at the next attempt.
     let wanted = size + 1_024;
     let then = match limit.connector < wanted {
-        true => format!("patch {CONNECTOR_NAME} {setting}={wanted}"),
-        false => format!("restart {CONNECTOR_NAME}"),
+        true => Action::set(setting, wanted),
+        false => Action::Restart,
     };
+    let topic_bytes = limit.topic.unwrap_or(0).max(wanted + RECORD_OVERHEAD);
+    let raise = Action::set_topic(topic, "max.message.bytes", topic_bytes);
     ConnectorError::stop(
         "RECORD_TOO_LARGE",
         ErrorKind::Data,
@@ -119,10 +122,7 @@ pub(crate) fn too_large(
             subject(record, position),
             limit.connector
         ),
-        format!(
-            "to deliver the row: highwater topic set {topic} max.message.bytes={}; highwater connector {then}",
-            limit.topic.unwrap_or(0).max(wanted + RECORD_OVERHEAD)
-        ),
+        format!("to deliver the row: {raise}; {then}"),
     )
 }
 

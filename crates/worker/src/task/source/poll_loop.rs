@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use highwater_connector::text::shell_word;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues, Retry,
+    CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues,
     SourceItem, SourceRecord, SourceTask, ValueRecord,
 };
 use highwater_kafka::OutgoingRecord;
@@ -17,9 +17,10 @@ use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
 use super::barrier::BarrierPhase;
-use super::convert::{Attempts, Outcome, SourceConverter};
+use super::convert::{Attempts, Outcome, SourceConverter, is_skippable};
 use super::record_writer::RecordWriter;
 use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
+use crate::config::or_tolerated;
 use crate::status::{Held, Status};
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
@@ -251,10 +252,13 @@ impl Running {
         position: &Arc<dyn Position>,
         writer: LockedWriter,
     ) -> Result<Option<(Option<OutgoingRecord>, LockedWriter)>, ConnectorError> {
-        let Some(hw) = hw else { return self.converted(record, writer).await };
+        let Some(hw) = hw else {
+            let advised = |error| if is_skippable(&error) { or_tolerated(error) } else { error };
+            return self.converted(record, writer).await.map_err(advised);
+        };
         let original = (Arc::clone(&record.topic), [record.key.clone(), record.value.clone()]);
         match self.converted(record, writer).await {
-            Err(error) if error.kind == ErrorKind::Data && error.retry == Retry::Never => {
+            Err(error) if is_skippable(&error) => {
                 let mut writer = Arc::clone(&self.writer).lock_owned().await;
                 let row = unconverted(original, Some(hw.clone()), error);
                 let gap = unconverted_gap(&row, &self.values()?.conversion.gaps);

@@ -16,8 +16,8 @@ use super::offset_tracker::{Cover, OffsetTracker, Pending};
 use super::outgoing::{HeaderBuffers, Prepared, RecordLimit, size_of, too_large, without_key};
 use super::row_skipper::RowSkipper;
 use super::transaction_boundary::Boundaries;
-use crate::config::ProducerSettings;
 use crate::config::size_limits::MAX_RECORD_BYTES;
+use crate::config::{ProducerSettings, or_tolerated};
 use crate::status::StallDetector;
 use crate::storage::{log_error, offset_store};
 use crate::task::topics::{TaskTopics, TopicFacts};
@@ -275,7 +275,7 @@ impl RecordWriter {
         async move {
             match skipper {
                 Some(skipper) => skipper.skip_unconverted(row).await,
-                None => Err(row.error),
+                None => Err(or_tolerated(row.error)),
             }
         }
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use highwater_cdc::encode::EncodedChange;
 use highwater_cdc::skip::{RowId, SkipList};
+use highwater_connector::remedy::Action;
 use highwater_connector::{
-    CONNECTOR_NAME, ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics,
+    ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics,
 };
 use highwater_data::{JsonConverter, JsonOptions};
 use highwater_kafka::OutgoingRecord;
@@ -119,9 +120,9 @@ impl RowSkipper {
             let is_trail = matches!(self.topics.routing, Routing::Trail(_));
             let has_gap = row.value.as_deref().and_then(EncodedChange::parse).is_some();
             let Some(id) = id_of(&row).filter(|_| has_gap || !is_trail) else {
-                return Err(row.error);
+                return Err(or_tolerated(row.error));
             };
-            let note = self.permission(&id, &row.error)?;
+            let note = self.permission(&id, &row.error).map_err(|it| self.advise_tolerance(it))?;
             row.error.what += &note;
         }
         self.report_row(row, Stage::Transformation).await
@@ -134,15 +135,16 @@ impl RowSkipper {
     /// list.
     fn permission(&self, id: &RowId, error: &ConnectorError) -> Result<String, ConnectorError> {
         self.skips.note(id).ok_or_else(|| {
-            let (first, last) = error.remedy.split_at(
-                error.remedy.find("; or set errors.tolerance").unwrap_or(error.remedy.len()),
-            );
-            // A trail with transforms does not accept the tolerance.
-            let is_trail = matches!(self.topics.routing, Routing::Trail(_));
-            let last = if is_trail && self.has_converters { "" } else { last };
-            let remedy = format!("{first}; or, {}{last}", id.remedy(error.code));
+            let remedy = format!("{}; or, {}", error.remedy, id.remedy(error.code));
             ConnectorError { remedy, ..error.clone() }
         })
+    }
+
+    /// Adds the advice to tolerate errors, unless the connector is a trail with transforms, which
+    /// does not accept the tolerance.
+    fn advise_tolerance(&self, error: ConnectorError) -> ConnectorError {
+        let is_trail = matches!(self.topics.routing, Routing::Trail(_));
+        if is_trail && self.has_converters { error } else { or_tolerated(error) }
     }
 
     async fn report_row(&self, row: SkippedRow, stage: Stage) -> Result<(), ConnectorError> {
@@ -172,19 +174,23 @@ impl RowSkipper {
         let is_truncate = change.as_ref().is_some_and(EncodedChange::is_truncate);
         if error.code == WITHOUT_KEY && is_truncate && self.has_skipped_operations {
             error.remedy = format!(
-                "skip TRUNCATE with highwater connector patch {CONNECTOR_NAME} {SKIPPED_OPERATIONS}=t; or {}",
-                error.remedy
+                "skip TRUNCATE with {patch}; or {}",
+                error.remedy,
+                patch = Action::set(SKIPPED_OPERATIONS, "t")
             );
         }
         let mut note = String::new();
         if !self.is_tolerant {
             let id =
                 RowId::of_record(hw, &record.topic, record.key.as_deref(), record.value.as_deref());
-            let stop = if self.can_skip { or_tolerated(error.clone()) } else { error.clone() };
+            let advised = |stop| if self.can_skip { self.advise_tolerance(stop) } else { stop };
             // A trail must show every skipped row, and only an envelope can become a gap record.
             let lacks_gap = change.is_none() && matches!(self.topics.routing, Routing::Trail(_));
-            let permission =
-                if lacks_gap { Err(error.clone()) } else { self.permission(&id, &stop) };
+            let permission = if lacks_gap {
+                Err(error.clone())
+            } else {
+                self.permission(&id, &error).map_err(advised)
+            };
             note = permission.inspect_err(|_| self.meter.record_failures.one())?;
             error.what += &note;
         }

@@ -1,8 +1,10 @@
 //! Finds the `highwater` commands and the SQL statements in the text of a remedy. No I/O.
 //!
-//! Quoted text is never searched, because remedies quote the names of tables and columns.
+//! [`pieces`] never searches quoted text, because remedies quote the names of tables and columns.
 
-use highwater_connector::text::ROW_DATA_HIDDEN;
+use super::{Action, OffsetEdit, Setting};
+use crate::CONNECTOR_NAME;
+use crate::text::{ROW_DATA_HIDDEN, show_row_data};
 
 const PROGRAM: &str = "highwater ";
 
@@ -72,30 +74,38 @@ struct Flag {
 
 /// One `highwater` command. Its values are without their shell quotes.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Command<'a> {
-    pub(super) text: &'a str,
-    pub(super) verb: &'static str,
+#[non_exhaustive]
+pub struct Command<'a> {
+    text: &'a str,
+    verb: &'static str,
     /// The connector, topic or stream that the command acts on.
-    pub(super) name: String,
+    pub name: String,
     /// `KEY=VALUE` pairs, or the tables of a snapshot.
-    pub(super) words: Vec<String>,
+    words: Vec<String>,
     flags: Vec<Flag>,
 }
 
 /// A part of a remedy's text.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Piece<'a> {
-    pub(super) text: &'a str,
-    pub(super) kind: Kind<'a>,
+#[non_exhaustive]
+pub struct Piece<'a> {
+    /// The part, without enclosing backticks.
+    pub text: &'a str,
+    /// How an operator uses the part.
+    pub kind: Kind<'a>,
 }
 
+/// The content of a [`Piece`].
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Kind<'a> {
+#[non_exhaustive]
+pub enum Kind<'a> {
+    /// Sentences.
     Prose,
     /// Commands that are run in this order.
     Shell(Vec<Command<'a>>),
     /// A command in backticks. It can be copied, but MySQL also quotes names that way.
     Quoted,
+    /// Statements for the database.
     Sql,
 }
 
@@ -107,7 +117,7 @@ struct Parsed<'a, T> {
 
 impl<'a> Command<'a> {
     /// Parses the command with which `text` starts.
-    pub(super) fn starting(text: &'a str) -> Option<Self> {
+    pub fn starting(text: &'a str) -> Option<Self> {
         let after = text.strip_prefix(PROGRAM)?;
         let continues = |letter: char| letter.is_alphanumeric() || letter == '-';
         let is_next = |verb| after.strip_prefix(verb).is_some_and(|it| !it.starts_with(continues));
@@ -142,18 +152,78 @@ impl<'a> Command<'a> {
         (!(is_mention || is_cut && rest.starts_with(' '))).then_some(command)
     }
 
-    /// Returns the values of a flag. A flag that takes none has an empty one.
-    pub(super) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
-        self.flags.iter().filter(move |flag| flag.name == name).map(|flag| flag.value.as_str())
+    /// Returns the action that the command takes, if it is one that repairs a connector.
+    pub fn action(&self) -> Option<Action> {
+        Some(match self.verb {
+            "connector restart" => Action::Restart,
+            "connector resume" => Action::Resume,
+            "connector stop" => Action::Stop,
+            "connector show" => Action::Show,
+            "connector update" => Action::Update,
+            "connector patch" if self.words.is_empty() => Action::Unset(self.value("--unset")?),
+            "connector patch" => Action::Patch(settings(&self.words)),
+            "connector delete" => Action::Delete { drops_slot: self.has("--drop-slot") },
+            "connector skip" => Action::Skip {
+                row: show_row_data(&self.value("--row")?),
+                reason: self.value("--reason").unwrap_or_default(),
+            },
+            "snapshot" => Action::Snapshot(self.words.clone()),
+            "offsets set" => self.offset_edit().action(),
+            "offsets delete" if !self.has("--partition") => Action::DeleteOffsets,
+            "topic set" => {
+                let [setting] = settings(&self.words).try_into().ok()?;
+                Action::SetTopic { topic: self.name.clone(), setting }
+            }
+            "dead-letters list" | "dead-letters replay" | "dead-letters dismiss" => {
+                Action::DeadLetters
+            }
+            "webhook attempts" | "webhook test" => Action::Attempts,
+            "doctor" => Action::Doctor,
+            _ => return None,
+        })
     }
 
-    pub(super) fn value(&self, name: &'static str) -> Option<&str> {
-        self.values(name).next()
+    fn offset_edit(&self) -> OffsetEdit {
+        OffsetEdit {
+            partition: settings(self.values("--partition")),
+            to: self.value("--to"),
+            scn: self.value("--scn"),
+            fields: settings(&self.words),
+            removed: self.values("--remove").cloned().collect(),
+            forgotten: self.value("--forget-released"),
+            allows_skip: self.has("--allow-skip"),
+            reason: self.value("--reason"),
+            resumes: self.has("--resume"),
+            is_dry_run: self.has("--dry-run"),
+        }
+    }
+
+    /// Returns the values of a flag. A flag that takes none has an empty one.
+    fn values(&self, name: &'static str) -> impl Iterator<Item = &String> {
+        self.flags.iter().filter(move |flag| flag.name == name).map(|flag| &flag.value)
+    }
+
+    fn value(&self, name: &'static str) -> Option<String> {
+        self.values(name).next().cloned()
+    }
+
+    fn has(&self, name: &'static str) -> bool {
+        self.values(name).next().is_some()
     }
 }
 
+fn settings<'a>(words: impl IntoIterator<Item = &'a String>) -> Vec<Setting> {
+    let pairs = words.into_iter().filter_map(|word| word.split_once('='));
+    pairs.map(|(key, value)| Setting::new(key, value)).collect()
+}
+
+/// Returns the subcommands that [`Command::starting`] knows, such as `connector restart`.
+pub fn verbs() -> impl Iterator<Item = &'static str> {
+    VERBS.into_iter().map(|(verb, _)| verb)
+}
+
 /// Splits a remedy into its prose and the parts that can be pasted.
-pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
+pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     let (mut pieces, mut prose, mut rest) = (Vec::new(), text, text);
     while let Some(letter) = rest.chars().next() {
         let earlier = before(text, rest);
@@ -173,12 +243,25 @@ pub(super) fn pieces(text: &str) -> Vec<Piece<'_>> {
     pieces
 }
 
-/// Returns the commands on an error code's page.
-pub(super) fn on_page(markdown: &str) -> Vec<Command<'_>> {
-    markdown
-        .match_indices(PROGRAM)
-        .filter_map(|(at, _)| Command::starting(&markdown[at..]))
-        .collect()
+/// Returns every action in `text`, even in quotes. A name in a remedy can imitate a command, so use
+/// [`pieces`] for actions that are offered to an operator.
+pub fn actions(text: &str) -> impl Iterator<Item = Action> {
+    located(text).map(|(_, action)| action)
+}
+
+/// Returns `remedy` with `step` as the command before each `action`.
+pub fn insert_before(remedy: &str, action: &Action, step: &Action) -> String {
+    let mut extended = remedy.to_owned();
+    for (at, _) in located(remedy).filter(|(_, found)| found == action) {
+        let inserted = extended.len() - remedy.len();
+        extended.insert_str(at + inserted, &format!("{step}; "));
+    }
+    extended
+}
+
+fn located(text: &str) -> impl Iterator<Item = (usize, Action)> {
+    let starts = text.match_indices(PROGRAM);
+    starts.filter_map(|(at, _)| Some((at, Command::starting(&text[at..])?.action()?)))
 }
 
 /// Returns the part of `text` that precedes its suffix `rest`.
@@ -193,10 +276,13 @@ fn is_table(word: &str) -> bool {
 /// Parses a space and one shell word. Rejects a word that a shell would expand.
 fn next_word(text: &str) -> Option<Parsed<'_, String>> {
     let start = text.strip_prefix(' ')?;
-    if let Some(rest) = start.strip_prefix(ROW_DATA_HIDDEN) {
-        return Some(Parsed { value: ROW_DATA_HIDDEN.to_owned(), rest });
+    for placeholder in [ROW_DATA_HIDDEN, CONNECTOR_NAME] {
+        if let Some(rest) = start.strip_prefix(placeholder) {
+            return Some(Parsed { value: placeholder.to_owned(), rest });
+        }
     }
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=@,+".contains(letter);
+    // Inside the worker, a row's ID still has its marks.
+    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:=@,+⟦⟧".contains(letter);
     let (mut value, mut rest) = (String::new(), start);
     loop {
         let (part, after) = if let Some(quoted) = rest.strip_prefix('\'') {
@@ -291,10 +377,10 @@ fn after_quotes(text: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use highwater_connector::text::shell_word;
     use proptest::prelude::*;
 
     use super::*;
+    use crate::text::shell_word;
 
     fn pasted(text: &str) -> Vec<&str> {
         let pieces = pieces(text).into_iter();
@@ -330,6 +416,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_step_is_inserted_before_each_occurrence_of_its_action() {
+        let plan = OffsetEdit::start_over().action();
+        let step = Action::set("snapshot.mode", "initial");
+        let other = Action::Restart;
+        assert_eq!(
+            insert_before(&format!("{plan}; or {other}, then {plan}"), &plan, &step),
+            format!("{step}; {plan}; or {other}, then {step}; {plan}")
+        );
+    }
+
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
@@ -337,6 +434,25 @@ mod tests {
         fn a_quoted_name_is_read_back(name in "[a'\"; $é\\[`]{1,8}") {
             let text = format!("highwater connector restart {}, then wait", shell_word(&name));
             prop_assert_eq!(Command::starting(&text).unwrap().name, name);
+        }
+
+        #[test]
+        fn a_value_is_read_back_and_adds_no_action(
+            value in "(; highwater doctor|--resume|[a'\" $=`\\[]){1,6}",
+        ) {
+            let edit = OffsetEdit::default().partition("p", &value).set("f", &value);
+            for action in [
+                Action::set("key", &value),
+                Action::snapshot(format!("s.{value}")),
+                Action::Skip { row: "0f".to_owned(), reason: value.clone() },
+                edit.remove("g").allow_skip().because(&value),
+            ] {
+                let text = format!("{action}, then wait");
+                let Kind::Shell(commands) = pieces(&text).remove(0).kind else { panic!("{text}") };
+                let found: Vec<_> = commands.iter().map(Command::action).collect();
+                prop_assert_eq!(found, [Some(action)]);
+                prop_assert_eq!(pasted(&text).len(), 1);
+            }
         }
 
         #[test]

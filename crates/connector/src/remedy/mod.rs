@@ -1,0 +1,22 @@
+//! The steps of a remedy as values.
+//!
+//! A remedy travels as text: in [`ConnectorError::remedy`](crate::ConnectorError::remedy), and
+//! between workers in the trace of a status record. An [`Action`] therefore has one encoding, its
+//! command line. `Display` writes it, and [`pieces`] reads it back from among the sentences.
+//!
+//! ```
+//! use highwater_connector::remedy::{Action, actions};
+//!
+//! let action = Action::set("errors.tolerance", "all");
+//! let remedy = format!("skip such rows: {action}");
+//! assert_eq!(remedy, "skip such rows: highwater connector patch <connector> errors.tolerance=all");
+//! assert!(actions(&remedy).eq([action]));
+//! ```
+
+mod action;
+mod offset_edit;
+mod reader;
+
+pub use action::{Action, RESTART, RESUME, Setting};
+pub use offset_edit::OffsetEdit;
+pub use reader::{Command, Kind, Piece, actions, insert_before, pieces, verbs};
