@@ -61,6 +61,8 @@ pub struct Details {
     pub remedy: Remedy,
     /// Whether the cause is a list of the source's findings, which a page shows by themselves.
     pub lists_source_findings: bool,
+    /// Whether the operation is known to have changed nothing.
+    pub is_unchanged: bool,
 }
 
 impl CommandError {
@@ -79,6 +81,7 @@ impl CommandError {
     /// States which data is safe.
     pub fn kept(mut self, kept: impl Into<String>) -> Self {
         self.kept = kept.into();
+        self.details.is_unchanged = false;
         self
     }
 
@@ -121,7 +124,9 @@ impl CommandError {
 
     /// Creates the error of a command that changed nothing.
     pub fn unchanged(exit: Exit, code: &str, what: impl Into<String>) -> Self {
-        Self::new(exit, code, what).kept("nothing was changed")
+        let mut error = Self::new(exit, code, what).kept("nothing was changed");
+        error.details.is_unchanged = true;
+        error
     }
 
     /// Creates the error of a server that could not start.

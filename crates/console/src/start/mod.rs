@@ -156,6 +156,7 @@ fn view(outcome: &Outcome) -> Value {
             "code": error.code,
             "what": error.what,
             "kept": error.kept,
+            "is_unchanged": error.details.is_unchanged,
             "do": remedy.form,
             "command_do": remedy.command,
             "sql": remedy.sql.join("\n"),

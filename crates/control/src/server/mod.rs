@@ -98,7 +98,9 @@ pub fn refusal(status: StatusCode, body: &Value, text: &str) -> CommandError {
         code if code.is_empty() => format!("HTTP_{}", status.as_u16()),
         code => code,
     };
-    CommandError::new(exit(status), &code, what).kept(part("kept")).remedy(part("do"))
+    let mut error = CommandError::new(exit(status), &code, what).kept(part("kept"));
+    error.details.is_unchanged = status.is_client_error();
+    error.remedy(part("do"))
 }
 
 fn exit(status: StatusCode) -> Exit {
