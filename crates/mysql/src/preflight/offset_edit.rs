@@ -27,9 +27,8 @@ pub(crate) async fn check_offset_change(
         Ok(offset) => Ok(OffsetDecision::Accepted(Some(offset.offset()))),
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
         Err(ConnectorError { what, code: code::RESET, .. }) => {
-            let detail = what.split_once(": ").map_or(&*what, |(_, detail)| detail);
             Ok(OffsetDecision::Refused {
-                what: format!("the offset does not match the binary log: {detail}"),
+                what: format!("the offset is wrong, or {what}"),
                 remedy: HOW.to_owned(),
             })
         }

@@ -102,7 +102,7 @@ impl OffsetMove {
         let offset = match verdict {
             OffsetDecision::Accepted(offset) => offset.unwrap_or_default(),
             OffsetDecision::Refused { what, remedy } => {
-                return Err(refused(what, remedy.replace("a resume_scn", "an SCN")));
+                return Err(refused(what, remedy));
             }
         };
         let moved = Position::read(&offset)?;

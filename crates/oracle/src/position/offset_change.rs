@@ -248,7 +248,7 @@ fn forward(wanted: &Position, current: &Position, allow_skip: bool) -> Result<bo
                 lane.resume.scn, from.scn
             ),
             format!(
-                "to rewind, specify a resume_scn of at most {}; to skip, use --allow-skip (REST: \
+                "to rewind, specify an SCN of at most {}; to skip, use --allow-skip (REST: \
                  ?allowSkip=true), choose an SCN at which no transaction on captured tables was open, and \
                  reload the tables",
                 current.lanes.lowest().scn
@@ -293,7 +293,7 @@ fn is_reached(wanted: &Position, available: &Available) -> Result<(), Refusal> {
         let now = available.current;
         return refuse(
             format!("SCN {highest} is ahead of the database, which is at {now}"),
-            format!("specify a resume_scn of at most {now}"),
+            format!("specify an SCN of at most {now}"),
         );
     }
     Ok(())
@@ -316,7 +316,7 @@ fn redo_is_there(
                      starts at SCN {oldest}"
                 ),
                 format!(
-                    "specify a resume_scn of at least {oldest}, or restore the archived logs and register \
+                    "specify an SCN of at least {oldest}, or restore the archived logs and register \
                      them in the catalog"
                 ),
             );

@@ -108,7 +108,7 @@ fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
         {
             finding["severity"] = "error".into();
             finding["do"] =
-                "correct the column's name: --exclude-columns takes TABLE.COLUMN".into();
+                "correct --exclude-columns, which takes TABLE.COLUMN".into();
         }
     }
 }
