@@ -1,10 +1,16 @@
 //! A connector's page, and the actions on it.
 
+use std::collections::BTreeMap;
+
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use highwater_access::{Operation, Resource};
+use highwater_api::build;
+use highwater_api::moves::{MoveApproval, MoveRequest};
+use highwater_api::snapshots::{SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot};
+use highwater_api::topics::SourceTables;
 use highwater_control::text::{items, plain, segment};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::repair;
 use super::visit::{Failure, Page, Visit};
@@ -62,7 +68,9 @@ pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome
     for (name, path) in parts {
         data[name] = visit.get_part(&path).await;
     }
-    data["tables"] = tables(&data["described"], &data["snapshots"]);
+    // A part that has failed shows its own error, and adds no tables.
+    let described = visit.decode(&data["described"]).unwrap_or_default();
+    data["tables"] = tables(described, visit.decode(&data["snapshots"]).unwrap_or_default());
     let partitions = items(&data["stored"]["offsets"]).iter().map(|it| it["partition"].to_string());
     data["partitions"] = partitions.collect();
     Ok(visit.page_with(status, &format!("connector/{tab}.html"), &data))
@@ -70,23 +78,25 @@ pub(super) async fn render(visit: &Visit, tab: &str, status: StatusCode, outcome
 
 /// Merges a connector's table list with each table's snapshot progress. Tables with an unfinished
 /// snapshot come first.
-fn tables(described: &Value, snapshots: &Value) -> Value {
-    let mut tables = std::collections::BTreeMap::new();
-    for table in items(&described["tables"]) {
-        tables.insert(plain(&table["table"]), table.clone());
+fn tables(described: SourceTables, snapshots: SnapshotProgress) -> Value {
+    let mut rows = BTreeMap::<_, (Value, Option<TableSnapshot>)>::new();
+    for table in described.tables.into_iter().flatten() {
+        rows.insert(table.table.clone(), (json!(table), None));
     }
-    for snapshot in items(&snapshots["tables"]) {
-        let name = &snapshot["table"];
-        let table = tables.entry(plain(name)).or_insert_with(|| json!({ "table": name }));
-        if table["snapshot"]["state"] != "reading" {
-            table["snapshot"] = snapshot.clone();
+    for snapshot in snapshots.tables {
+        let name = &snapshot.table;
+        let (row, shown) =
+            rows.entry(name.clone()).or_insert_with(|| (json!({ "table": name }), None));
+        if shown.as_ref().is_none_or(|it| it.state != SnapshotState::Reading) {
+            row["snapshot"] = json!(snapshot);
+            *shown = Some(snapshot);
         }
     }
-    let mut tables: Vec<Value> = tables.into_values().collect();
-    tables.sort_by_key(|it| {
-        it["snapshot"]["state"].as_str().is_none_or(|state| state == "completed")
+    let mut rows: Vec<_> = rows.into_values().collect();
+    rows.sort_by_key(|(_, shown)| {
+        shown.as_ref().is_none_or(|it| it.state == SnapshotState::Completed)
     });
-    tables.into()
+    rows.into_iter().map(|(row, _)| row).collect()
 }
 
 pub(super) async fn act(visit: Visit) -> Page {
@@ -100,8 +110,9 @@ pub(super) async fn act(visit: Visit) -> Page {
             ("status", visit.call(Method::POST, &path, None).await)
         }
         "snapshot" => {
-            let body = json!({ "tables": [visit.field("table").trim()] });
-            ("tables", visit.call(Method::POST, &own(&visit, "snapshots"), Some(body)).await)
+            let body =
+                build!(SnapshotRequest { tables: vec![visit.field("table").trim().to_owned()] });
+            ("tables", visit.post(&own(&visit, "snapshots"), body).await)
         }
         "plan" => return plan(&visit, None).await,
         "apply" => match apply(&visit).await {
@@ -124,16 +135,15 @@ pub(super) async fn act(visit: Visit) -> Page {
 
 /// Builds the request body for an offset move from the form's `to` and `partition` fields. The
 /// values are strings, as the routes require.
-fn target(visit: &Visit) -> Value {
-    let mut target = json!({ "to": visit.field("to").trim() });
-    if let Ok(Value::Object(partition)) = serde_json::from_str(visit.field("partition")) {
-        target["partition"] = partition.iter().map(|(key, it)| (key.clone(), plain(it))).collect();
-    }
-    target
+fn target(visit: &Visit) -> MoveRequest {
+    let fields = serde_json::from_str::<Map<_, _>>(visit.field("partition")).ok();
+    let partition =
+        fields.map(|all| all.into_iter().map(|(key, it)| (key, plain(&it).into())).collect());
+    build!(MoveRequest { to: visit.field("to").trim().to_owned(), partition })
 }
 
 pub(super) async fn plan(visit: &Visit, earlier: Option<Failure>) -> Page {
-    let planned = visit.call(Method::POST, &own(visit, "offsets/plan"), Some(target(visit))).await;
+    let planned = visit.post(&own(visit, "offsets/plan"), target(visit)).await;
     let (plan, failure) = match planned {
         Ok(plan) => (plan, earlier),
         Err(failure) => (Value::Null, earlier.or(Some(failure))),
@@ -149,12 +159,15 @@ async fn apply(visit: &Visit) -> Result<Value, Failure> {
             ("the confirmation is not the connector's name", "type the name again");
         return Err(visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy));
     }
-    let mut body = target(visit);
-    body["hash"] = visit.field("hash").into();
-    body["reason"] = visit.field("reason").into();
-    body["resume"] = (!visit.field("resume").is_empty()).into();
-    if !visit.field("allow_skip").is_empty() {
-        body["allow_skip"] = visit.field("allow_skip").trim().into();
-    }
-    visit.call(Method::POST, &own(visit, "offsets/apply"), Some(body)).await
+    let MoveRequest { to, partition, .. } = target(visit);
+    let allow_skip = Some(visit.field("allow_skip")).filter(|text| !text.is_empty());
+    let body = build!(MoveApproval {
+        to,
+        partition,
+        hash: visit.field("hash").to_owned(),
+        reason: visit.field("reason").to_owned(),
+        allow_skip: allow_skip.map(|text| text.trim().to_owned()),
+        resume: Some(!visit.field("resume").is_empty())
+    });
+    visit.post(&own(visit, "offsets/apply"), body).await
 }

@@ -1,9 +1,15 @@
 //! The pages of dead letters.
 
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use axum::routing::get;
 use highwater_access::{Operation, Resource};
-use highwater_control::text::{items, plain, segment};
+use highwater_api::build;
+use highwater_api::delivery::{
+    DeadLetterIds, DeadLetterQuery, DeadLetterResults, DeadLetters, LetterResult,
+};
+use highwater_api::overview::{ConnectorKind, ServerOverview};
+use highwater_control::server::with_query;
+use highwater_control::text::{items, plain};
 use serde_json::{Value, json};
 
 use super::connector::own;
@@ -27,18 +33,18 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn dead_letters(visit: Visit) -> Page {
-    let overview = visit.get(overview::route(&visit)).await?;
+    let overview: ServerOverview = visit.fetch(overview::route(&visit)).await?;
     let mut queues = Vec::new();
-    for connector in items(&overview["connectors"]) {
-        if let Some(topic) = connector["dead_letter_topic"].as_str() {
+    for connector in &overview.connectors {
+        if let Some(topic) = &connector.dead_letter_topic {
             let letters =
                 visit.get_part(&records_path(topic, &format!("limit={DEAD_LETTERS}"))).await;
             queues.push(json!({
-                "connector": connector["name"],
-                "is_sink": connector["type"] == "sink",
+                "connector": connector.name,
+                "is_sink": connector.kind == ConnectorKind::Sink,
                 "topic": topic,
                 "letters": letters,
-                "pending": connector["dead_letters"],
+                "pending": connector.dead_letters,
             }));
         }
     }
@@ -57,19 +63,18 @@ struct Listing<'a> {
 }
 
 impl Listing<'_> {
-    async fn get(&self, visit: &Visit) -> Result<Value, Failure> {
-        let mut path = format!("dead-letters?limit={}&all={}", self.limit, self.with_resolved);
-        if !self.after.is_empty() {
-            path += &format!("&after={}", segment(self.after));
-        }
-        visit.get(&own(visit, &path)).await
+    async fn get(&self, visit: &Visit) -> Result<DeadLetters, Failure> {
+        let after = Some(self.after.to_owned()).filter(|id| !id.is_empty());
+        let query =
+            build!(DeadLetterQuery { after, limit: Some(self.limit), all: self.with_resolved });
+        visit.fetch(&with_query(&own(visit, "dead-letters"), &query)).await
     }
 }
 
 /// Returns the ids of as many pending letters as one request takes.
 async fn pending_ids(visit: &Visit, after: &str) -> Result<Vec<String>, Failure> {
     let list = Listing { after, limit: MAX_LETTERS, with_resolved: false }.get(visit).await?;
-    Ok(items(&list["dead_letters"]).iter().map(|letter| plain(&letter["id"])).collect())
+    Ok(list.dead_letters.into_iter().map(|letter| letter.id).collect())
 }
 
 /// Shows a sink's letters. A confirmation of all letters carries their ids, so it does not cover those
@@ -86,7 +91,7 @@ async fn show(visit: Visit) -> Page {
 
 async fn render(visit: &Visit, status: StatusCode, outcome: Value) -> Page {
     let (after, with_resolved) = (visit.field("after"), visit.field("all") == "true");
-    let mut data = Listing { after, limit: PAGE, with_resolved }.get(visit).await?;
+    let mut data = json!(Listing { after, limit: PAGE, with_resolved }.get(visit).await?);
     data["name"] = visit.param("name").into();
     data["after"] = after.into();
     data["with_resolved"] = with_resolved.into();
@@ -116,29 +121,27 @@ async fn resolved(visit: &Visit, verb: &str) -> Result<Value, Failure> {
     }
     let path = own(visit, &format!("dead-letters/{verb}"));
     let answer = match ids.is_empty() {
-        true => Value::Null,
-        false => visit.call(Method::POST, &path, Some(json!({ "ids": ids }))).await?,
+        true => DeadLetterResults::default(),
+        false => visit.post(&path, build!(DeadLetterIds { ids: ids.clone() })).await?,
     };
     Ok(json!({
-        "groups": groups(items(&answer["results"])),
-        "note": answer["note"],
-        "remaining": items(&answer["remaining"]).len(),
+        "groups": groups(&answer.results),
+        "note": answer.note,
+        "remaining": answer.remaining.len(),
         "not_pending": requested - ids.len(),
     }))
 }
 
 /// Collects the ids of the letters that have the same result.
-fn groups(results: &[Value]) -> Vec<Value> {
-    let mut groups: Vec<Value> = Vec::new();
+fn groups(results: &[LetterResult]) -> Vec<Value> {
+    let mut groups: Vec<(_, Vec<&str>)> = Vec::new();
     for result in results {
-        let is_alike =
-            |group: &&mut Value| ["state", "detail"].iter().all(|it| group[it] == result[it]);
-        match groups.iter_mut().find(is_alike).and_then(|group| group["ids"].as_array_mut()) {
-            Some(ids) => ids.push(result["id"].clone()),
-            None => groups.push(
-                json!({ "state": result["state"], "detail": result["detail"], "ids": [result["id"]] }),
-            ),
+        let effect = (&result.state, &result.detail);
+        match groups.iter_mut().find(|(own, _)| *own == effect) {
+            Some((_, ids)) => ids.push(&result.id),
+            None => groups.push((effect, vec![&result.id])),
         }
     }
-    groups
+    let data = |((state, detail), ids)| json!({ "state": state, "detail": detail, "ids": ids });
+    groups.into_iter().map(data).collect()
 }

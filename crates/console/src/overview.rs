@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_access::{Operation, Resource, sees_row_data, sees_whole_pipelines};
-use highwater_control::text::items;
+use highwater_api::Received;
+use highwater_api::overview::{PipelineOverview, ServerOverview, Step};
 use parking_lot::Mutex;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::render;
 use super::visit::{Page, Visit};
@@ -72,21 +73,20 @@ pub(super) async fn show(visit: Visit) -> Page {
         Some(recent) => recent.html,
         None => {
             let at = Instant::now();
-            let mut data = visit.get(route(&visit)).await?;
+            let Received::<ServerOverview> { body: overview, json: mut data, .. } =
+                visit.fetch(route(&visit)).await?;
             // The visitor's grants may have changed meanwhile. An empty overview prints the address
             // that this visitor uses.
             let is_shareable = was_shareable
                 && may_share()
                 && Audience::of(&visit) == audience
-                && !items(&data["pipelines"]).is_empty();
-            if let Some(pipelines) = data["pipelines"].as_array_mut().filter(|_| !wanted.is_empty())
-            {
-                for pipeline in pipelines {
-                    apply_filter(pipeline, &wanted);
-                }
+                && !overview.pipelines.is_empty();
+            if !wanted.is_empty() {
+                data["pipelines"] =
+                    overview.pipelines.into_iter().map(|it| filtered(it, &wanted)).collect();
             }
-            data["connector_index"] = index(&data["connectors"]);
-            data["stream_index"] = index(&data["streams"]);
+            data["connector_index"] = index(overview.connectors.iter().map(|it| &it.name));
+            data["stream_index"] = index(overview.streams.iter().map(|it| &it.name));
             data["query"] = visit.fields.clone().into();
             data["origin"] = visit.origin().into();
             data["may_create_connector"] = audience.may_create_connector.into();
@@ -97,7 +97,7 @@ pub(super) async fn show(visit: Visit) -> Page {
             };
             let html: Arc<str> = html.into();
             if is_shareable {
-                let is_large = items(&data["connectors"]).len() > MANY_CONNECTORS;
+                let is_large = overview.connectors.len() > MANY_CONNECTORS;
                 let expires = at + if is_large { 2 * MAX_AGE } else { MAX_AGE };
                 shared.lock().insert(audience, Rendered { expires, html: Arc::clone(&html) });
             }
@@ -109,51 +109,49 @@ pub(super) async fn show(visit: Visit) -> Page {
 }
 
 /// Returns the position of each item of a list, by its name.
-fn index(list: &Value) -> Value {
-    let positions = items(list).iter().enumerate();
-    let entries =
-        positions.filter_map(|(at, item)| Some((item["name"].as_str()?.into(), at.into())));
-    entries.collect::<Map<_, _>>().into()
+fn index<'a>(names: impl Iterator<Item = &'a String>) -> Value {
+    names.enumerate().map(|(at, name)| (name, at)).collect()
 }
 
 /// Applies the lower-case filter `wanted`, which is a part of a name or a whole state. Keeps only the
 /// matching sources if there are any, and otherwise moves matching readers to the front. Marks the
 /// pipeline `is_hidden` if nothing in it matches.
-fn apply_filter(pipeline: &mut Value, wanted: &str) {
-    let has_text =
-        |name: &Value| name.as_str().is_some_and(|it| it.to_lowercase().contains(wanted));
-    let matches = |step: &Value| has_text(&step["name"]) || step["state"] == wanted;
-    for side in ["sources", "readers"] {
-        if let Some(steps) = pipeline[side].as_array_mut().filter(|steps| steps.iter().any(matches))
-        {
-            if side == "sources" {
-                steps.retain(matches);
-            } else {
-                steps.sort_by_key(|step| !matches(step));
-            }
-            return;
-        }
+fn filtered(mut pipeline: PipelineOverview, wanted: &str) -> Value {
+    let has_text = |name: &String| name.to_lowercase().contains(wanted);
+    let matches = |step: &Step| has_text(&step.name) || step.state == wanted;
+    let is_shown = pipeline.sources.iter().chain(&pipeline.readers).any(matches)
+        || pipeline.condition.as_str() == wanted
+        || pipeline.topics.iter().any(has_text);
+    if pipeline.sources.iter().any(matches) {
+        pipeline.sources.retain(matches);
+    } else {
+        pipeline.readers.sort_by_key(|step| !matches(step));
     }
-    let is_shown =
-        pipeline["condition"] == wanted || items(&pipeline["topics"]).iter().any(has_text);
-    pipeline["is_hidden"] = (!is_shown).into();
+    let mut data = json!(pipeline);
+    data["is_hidden"] = (!is_shown).into();
+    data
 }
 
 #[cfg(test)]
 mod tests {
+    use highwater_control::text::items;
+
+    use highwater_api::build;
+
     use super::*;
 
     #[test]
     fn a_filter_keeps_the_context_of_a_matching_step() {
-        let step = |name, state| json!({ "name": name, "state": state });
+        let step =
+            |name: &str, state: &str| build!(Step { name: name.into(), state: state.into() });
+        let whole = build!(PipelineOverview {
+            condition: "broken".into(),
+            sources: vec![step("East", "failed"), step("West", "idle")],
+            topics: vec!["lines".to_owned()],
+            readers: vec![step("copy", "idle"), step("hook", "paused")]
+        });
         let filtered = |wanted| {
-            let mut pipeline = json!({
-                "condition": "broken",
-                "sources": [step("East", "failed"), step("West", "idle")],
-                "topics": ["lines"],
-                "readers": [step("copy", "idle"), step("hook", "paused")],
-            });
-            apply_filter(&mut pipeline, wanted);
+            let pipeline = filtered(whole.clone(), wanted);
             let steps = items(&pipeline["sources"]).iter().chain(items(&pipeline["readers"]));
             let names: Vec<_> = steps.filter_map(|step| step["name"].as_str()).collect();
             (pipeline["is_hidden"] != true).then(|| names.join(" "))

@@ -2,6 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use highwater_api::Received;
+use highwater_api::topics::RecordPage;
 use highwater_control::text::segment;
 use serde_json::{Value, json};
 
@@ -23,9 +25,12 @@ pub(super) async fn topic(visit: Visit) -> Page {
     let given = ["partition", "from", "limit", "q"].map(|key| (key, visit.field(key)));
     let given = given.into_iter().filter(|(_, value)| !value.is_empty());
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
-    let mut data = visit.get(&records_path(visit.param("name"), &query)).await?;
-    for record in data["records"].as_array_mut().into_iter().flatten() {
-        record["history"] = row_history::link(visit.param("name"), &record["row"]).into();
+    let topic = visit.param("name");
+    let Received::<RecordPage> { body: page, json: mut data, .. } =
+        visit.fetch(&records_path(topic, &query)).await?;
+    for (at, record) in page.records.into_iter().enumerate() {
+        data["records"][at]["history"] =
+            record.row.and_then(|row| row_history::link(topic, &row)).into();
     }
     data["query"] = visit.fields.clone().into();
     Ok(visit.page("topic.html", &data))

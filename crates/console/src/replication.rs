@@ -4,7 +4,11 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 use highwater_access::{Operation, Resource};
-use highwater_control::text::{items, segment};
+use highwater_api::build;
+use highwater_api::snapshots::SnapshotRequest;
+use highwater_api::target::{SinkTarget, TableState};
+use highwater_api::verify::{VerifyRequest, VerifyStage, VerifyState, VerifyStatus};
+use highwater_control::text::segment;
 use serde_json::{Value, json};
 
 use super::Routes;
@@ -12,7 +16,8 @@ use super::connector::{self, connect, heading, own};
 use super::visit::{Failure, Page, Visit};
 
 /// The states of the tables that need no attention, which are listed last.
-const SETTLED: [&str; 4] = ["following", "copied", "selected", "left_out"];
+const SETTLED: [TableState; 4] =
+    [TableState::Following, TableState::Copied, TableState::Selected, TableState::LeftOut];
 
 pub(super) fn routes() -> Routes {
     Routes::new().route("/console/connectors/{name}/target", get(show).post(act))
@@ -41,27 +46,37 @@ async fn render(visit: &Visit, failure: Option<Failure>) -> Page {
     if data["connector"]["type"] == "source" {
         return Ok(redirect(visit, "tables"));
     }
-    let mut report = visit.get_part(&own(visit, "target")).await;
-    for feed in report.get_mut("feeds").and_then(Value::as_array_mut).into_iter().flatten() {
-        let source = Resource::Connector(feed["source"].as_str().unwrap_or_default());
-        feed["may_snapshot"] = visit.pass.allows(Operation::AlterConfigs, source).into();
-        if let Some(tables) = feed.get_mut("tables").and_then(Value::as_array_mut) {
-            tables.sort_by_key(|table| SETTLED.iter().any(|state| table["state"] == *state));
-        }
-    }
+    let target = visit.fetch::<SinkTarget>(&own(visit, "target")).await;
     let may_verify = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
-    if may_verify && items(&report["feeds"]).iter().any(|feed| feed["replication"] == true) {
-        let mut verify = visit.get_part(&own(visit, "verify")).await;
-        if let Some(tables) = verify.get_mut("tables").and_then(Value::as_array_mut) {
-            tables.sort_by_key(|table| table["result"] == "equal");
-        }
-        data["verify"] = verify;
+    if may_verify && target.as_ref().is_ok_and(|it| it.feeds.iter().any(|feed| feed.replication)) {
+        let status = visit.fetch(&own(visit, "verify")).await;
+        data["verify"] = status.map_or_else(Failure::into_part, comparison);
     }
     data["may"]["verify"] = may_verify.into();
-    data["report"] = report;
+    data["report"] = target.map_or_else(Failure::into_part, |target| report(visit, target));
     let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
     data["outcome"] = json!({ "error": failure.map(|failure| failure.error) });
     Ok(visit.page_with(status, "replication/target.html", &data))
+}
+
+fn report(visit: &Visit, mut target: SinkTarget) -> Value {
+    for feed in &mut target.feeds {
+        feed.tables.sort_by_key(|table| SETTLED.contains(&table.state));
+    }
+    let mut data = json!(target);
+    for (at, feed) in target.feeds.iter().enumerate() {
+        let source = Resource::Connector(feed.source.as_deref().unwrap_or_default());
+        data["feeds"][at]["may_snapshot"] =
+            visit.pass.allows(Operation::AlterConfigs, source).into();
+    }
+    data
+}
+
+fn comparison(mut status: VerifyStatus) -> Value {
+    if let VerifyStage::Finished(finished) = &mut status.stage {
+        finished.report.tables.sort_by_key(|table| table.result == VerifyState::Equal);
+    }
+    json!(status)
 }
 
 async fn act(visit: Visit) -> Page {
@@ -72,7 +87,8 @@ async fn act(visit: Visit) -> Page {
         "snapshot" => {
             let source = segment(visit.field("source"));
             let path = format!("/highwater/v1/connectors/{source}/snapshots");
-            visit.call(Method::POST, &path, Some(json!({ "tables": [visit.field("table")] }))).await
+            let tables = vec![visit.field("table").to_owned()];
+            visit.post(&path, build!(SnapshotRequest { tables })).await
         }
         _ => return Err(visit.not_found()),
     };
@@ -90,6 +106,5 @@ async fn verify(visit: &Visit) -> Result<Value, Failure> {
             visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, remedy)
         })?),
     };
-    let body = json!({ "recheck_seconds": seconds });
-    visit.call(Method::POST, &own(visit, "verify"), Some(body)).await
+    visit.post(&own(visit, "verify"), build!(VerifyRequest { recheck_seconds: seconds })).await
 }

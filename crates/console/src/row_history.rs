@@ -3,7 +3,10 @@
 
 use axum::http::StatusCode;
 use axum::routing::get;
-use highwater_control::text::{items, plain, segment, shell_word};
+use highwater_api::overview::ServerOverview;
+use highwater_api::row_history::{KeyValue, RowHistory, SearchableTables};
+use highwater_api::topics::{ChangedRow, SourceTables};
+use highwater_control::text::{plain, segment, shell_word};
 use serde_json::{Value, json};
 
 use super::Routes;
@@ -26,10 +29,10 @@ fn pair(name: &str, value: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-/// Returns the address of the history of a record's `row`, if the record has one.
-pub(super) fn link(topic: &str, row: &Value) -> Option<String> {
-    let mut pairs = vec![pair("topic", topic), pair("table", row["table"].as_str()?)];
-    for (column, value) in row["key"].as_object()? {
+/// Returns the address of the history of a row, unless a part of its key is null.
+pub(super) fn link(topic: &str, row: &ChangedRow) -> Option<String> {
+    let mut pairs = vec![pair("topic", topic), pair("table", &row.table)];
+    for (column, value) in &row.key {
         pairs.push(pair(&format!("{KEY_FIELD}{column}"), value.as_str()?));
     }
     Some(format!("{PATH}?{}", encoded(pairs)))
@@ -44,12 +47,10 @@ struct Source<'a> {
 
 impl Source<'_> {
     /// Returns the address of the history of a key, which is a list of columns and values.
-    fn address(&self, table: &str, key: &Value) -> String {
-        let field = |part: &Value| {
-            (format!("{KEY_FIELD}{}", plain(&part["column"])), plain(&part["value"]))
-        };
+    fn address(&self, table: &str, key: &[KeyValue]) -> String {
+        let field = |part: &KeyValue| (format!("{KEY_FIELD}{}", part.column), plain(&part.value));
         let chosen = [pair(self.kind, self.name), pair("table", table)];
-        format!("{PATH}?{}", encoded(chosen.into_iter().chain(items(key).iter().map(field))))
+        format!("{PATH}?{}", encoded(chosen.into_iter().chain(key.iter().map(field))))
     }
 }
 
@@ -57,8 +58,8 @@ async fn show(visit: Visit) -> Page {
     let mut data = json!({ "query": visit.fields });
     let chosen = ["connector", "topic"].map(|kind| Source { kind, name: visit.field(kind) });
     let Some(source) = chosen.into_iter().find(|source| !source.name.is_empty()) else {
-        let overview = visit.get("/highwater/v1/overview/granted").await?;
-        data["connectors"] = overview["connectors"].clone();
+        let overview: ServerOverview = visit.fetch("/highwater/v1/overview/granted").await?;
+        data["connectors"] = json!(overview.connectors);
         return Ok(visit.page("row_history/sources.html", &data));
     };
     data["source"] = json!({ "kind": source.kind, "name": source.name });
@@ -76,15 +77,15 @@ async fn show(visit: Visit) -> Page {
 async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<(), Failure> {
     let Some(topic) = topic(visit, source, data).await? else { return Ok(()) };
     let base = format!("/highwater/v1/topics/{}", segment(&topic));
-    let tables = visit.get(&format!("{base}/tables")).await?["tables"].take();
-    let wanted = match (visit.field("table"), items(&tables)) {
-        ("", [only]) => plain(&only["table"]),
+    let SearchableTables { tables, .. } = visit.fetch(&format!("{base}/tables")).await?;
+    let wanted = match (visit.field("table"), &tables[..]) {
+        ("", [only]) => only.table.clone(),
         (wanted, _) => wanted.to_owned(),
     };
-    let find = |name: &str| items(&tables).iter().find(|table| table["table"] == name).cloned();
-    data["table"] = find(&wanted).into();
+    let find = |name: &str| tables.iter().find(|table| table.table == name);
+    data["table"] = json!(find(&wanted));
     if data["is_per_table"] != true {
-        data["tables"] = tables.clone();
+        data["tables"] = json!(tables);
     }
 
     let key = visit.fields.iter().filter_map(|(field, value)| {
@@ -92,26 +93,27 @@ async fn fill(visit: &Visit, source: &Source<'_>, data: &mut Value) -> Result<()
     });
     let mut query: Vec<_> = key.collect();
     // The route explains why an unknown table, or one without a key, cannot be searched.
-    if wanted.is_empty() || (query.is_empty() && !items(&data["table"]["key"]).is_empty()) {
+    if wanted.is_empty() || (query.is_empty() && find(&wanted).is_some_and(|it| !it.key.is_empty()))
+    {
         return Ok(());
     }
     let given = |name: &str| Some(pair(name, visit.field(name))).filter(|(_, it)| !it.is_empty());
     let options: Vec<_> = ["since", "limit", "scan"].into_iter().filter_map(given).collect();
     query.extend(options.iter().cloned().chain(given("continue")).chain([pair("table", &wanted)]));
-    let mut result = visit.get(&format!("{base}/row-history?{}", encoded(query))).await?;
+    let result: RowHistory = visit.fetch(&format!("{base}/row-history?{}", encoded(query))).await?;
 
-    let table = plain(&result["table"]);
-    for entry in result["entries"].as_array_mut().into_iter().flatten() {
-        let other_key = entry.get("old_key").or(entry.get("new_key"));
-        entry["other_history"] = other_key.map(|key| source.address(&table, key)).into();
+    data["result"] = json!(result);
+    for (at, entry) in result.entries.iter().enumerate() {
+        let other_key = entry.old_key.as_ref().or(entry.new_key.as_ref());
+        data["result"]["entries"][at]["other_history"] =
+            other_key.map(|key| source.address(&result.table, key)).into();
     }
-    if let Some(continuation) = result["continue"].as_str() {
+    if let Some(continuation) = &result.continuation {
         let rest = encoded(options.into_iter().chain([pair("continue", continuation)]));
-        data["next"] = format!("{}&{rest}", source.address(&table, &result["key"])).into();
+        data["next"] = format!("{}&{rest}", source.address(&result.table, &result.key)).into();
     }
     data["command"] = command(source.name, &result, visit.field("since")).into();
-    data["table"] = find(&table).into();
-    data["result"] = result;
+    data["table"] = json!(find(&result.table));
     Ok(())
 }
 
@@ -126,21 +128,20 @@ async fn topic(
         return Ok(Some(source.name.to_owned()));
     }
     let path = format!("/highwater/v1/connectors/{}/tables", segment(source.name));
-    let mut listing = visit.get(&path).await?;
-    data["tables"] = listing["tables"].take();
+    let mut listing: SourceTables = visit.fetch(&path).await?;
+    data["tables"] = json!(listing.tables);
     let table = visit.field("table");
-    if listing["topic"].is_null() && !table.is_empty() {
+    if !matches!(listing.topic, Some(Some(_))) && !table.is_empty() {
         data["is_per_table"] = true.into();
-        listing = visit.get(&format!("{path}?table={}", segment(table))).await?;
+        listing = visit.fetch(&format!("{path}?table={}", segment(table))).await?;
     }
-    Ok(listing["topic"].as_str().map(str::to_owned))
+    Ok(listing.topic.flatten())
 }
 
 /// Returns the command that makes the same search.
-fn command(source: &str, result: &Value, since: &str) -> String {
-    let part = |part: &Value| format!("{}={}", plain(&part["column"]), plain(&part["value"]));
-    let mut words = vec![source.to_owned(), plain(&result["table"])];
-    words.extend(items(&result["key"]).iter().map(part));
+fn command(source: &str, result: &RowHistory, since: &str) -> String {
+    let mut words = vec![source.to_owned(), result.table.clone()];
+    words.extend(result.key.iter().map(KeyValue::argument));
     if !since.is_empty() {
         words.extend(["--since".to_owned(), since.to_owned()]);
     }

@@ -9,7 +9,10 @@ use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use highwater_access::{Principal, Session};
+use highwater_control::server::decode;
 use highwater_pipeline::guided::{Action, Outcome, PipelineRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tower_service::Service as _;
 
@@ -27,6 +30,13 @@ pub(super) struct Failure {
     /// The error as JSON: its code, its message, what data is safe, and the remedy (rule U3).
     pub(super) error: Value,
     frame: Arc<Value>,
+}
+
+impl Failure {
+    /// Returns the data of a section that shows this error instead of its content.
+    pub(super) fn into_part(self) -> Value {
+        json!({ "failure": self.error })
+    }
 }
 
 impl IntoResponse for Failure {
@@ -187,10 +197,30 @@ impl Visit {
         self.call(Method::GET, path, None).await
     }
 
+    /// Calls a route with GET, and decodes the response.
+    pub(super) async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.decode(&self.get(path).await?)
+    }
+
+    /// Calls a route with POST, and decodes the response.
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: impl Serialize,
+    ) -> Result<T, Failure> {
+        let body = json!(body);
+        self.decode(&self.call(Method::POST, path, Some(body)).await?)
+    }
+
+    pub(super) fn decode<T: DeserializeOwned>(&self, answer: &Value) -> Result<T, Failure> {
+        decode(answer)
+            .map_err(|it| self.fail(StatusCode::BAD_GATEWAY, &it.code, &it.what, &it.remedy))
+    }
+
     /// Sends a GET request for an optional section of a console page. Returns `{"failure": ERROR}`
     /// on an error, so that the rest of the page still renders.
     pub(super) async fn get_part(&self, path: &str) -> Value {
-        self.get(path).await.unwrap_or_else(|failure| json!({ "failure": failure.error }))
+        self.get(path).await.unwrap_or_else(Failure::into_part)
     }
 
     pub(super) fn page(&self, template: &str, data: &Value) -> Response {

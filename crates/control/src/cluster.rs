@@ -4,14 +4,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use highwater_api::health::KafkaAddress;
 use highwater_kafka::{
     Admin, Bootstrap, ErrorCode, KafkaError, OffsetSpec, PartitionDescription, Reader,
     ReaderSettings, Security,
 };
 
 use crate::error::{CommandError, Exit};
-use crate::server::Server;
-use crate::text::plain;
+use crate::server::{Server, decode};
+use crate::text::{or_dash, plain};
 
 /// Timeout for reaching a cluster. It is short because a user is waiting.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -235,7 +236,8 @@ pub async fn of_server(api: &dyn Server, config: Option<&Path>) -> Result<Cluste
         })
     };
     let expected = plain(&ask("/").await?["kafka_cluster_id"]);
-    let addresses = plain(&ask("/highwater/v1/kafka").await?["bootstrap"]);
+    let kafka: KafkaAddress = decode(&ask("/highwater/v1/kafka").await?)?;
+    let addresses = or_dash(&kafka.bootstrap);
     let cluster = Cluster::new(&bootstrap("the server's Kafka address", &addresses, config)?);
     // The loopback address of a remote server leads to whatever runs on this machine.
     if cluster.admin.cluster_id().await? != expected {

@@ -67,6 +67,11 @@ pub fn plain(value: &Value) -> String {
     }
 }
 
+/// Formats an optional member as [`plain`] does.
+pub fn or_dash(member: &Option<impl ToString>) -> String {
+    member.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string)
+}
+
 /// Returns UTF-8 bytes as one line with control characters escaped, and other bytes in hexadecimal.
 pub fn printable(bytes: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(bytes) else { return format!("0x{}", hex(bytes)) };

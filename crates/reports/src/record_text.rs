@@ -2,12 +2,14 @@
 
 use std::fmt::Write as _;
 
+use highwater_api::build;
+use highwater_api::topics::{Record, RecordHeader};
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{HW_HEADER, Hw};
 use highwater_control::cluster::time_text;
 use highwater_control::text::{hex, printable};
 use highwater_kafka::ReadRecord;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Formats a record as text: its offset, timestamp, headers (including the source position), key
 /// and value.
@@ -29,41 +31,37 @@ pub fn line(topic: &str, partition: i32, record: &ReadRecord) -> String {
 
 /// Formats a record as JSON. 64-bit numbers are strings (rule U1).
 pub fn object(topic: &str, partition: i32, record: &ReadRecord) -> Value {
-    let mut object = json!({
-        "topic": topic,
-        "partition": partition,
-        "offset": record.offset.to_string(),
-        "timestamp": time_text(record.timestamp),
-        "leader_epoch": record.leader_epoch,
-    });
-    if let Some(map) = object.as_object_mut() {
-        put(map, "key", record.key.as_deref());
-        put(map, "value", record.value.as_deref());
-    }
-    object["headers"] = record
-        .headers
-        .iter()
-        .map(|(name, value)| {
-            let mut header = Map::from_iter([("name".to_owned(), json!(name))]);
-            put(&mut header, "value", Some(value));
-            Value::Object(header)
-        })
-        .collect();
-    if let Some(hw) = hw_header(&record.headers) {
-        object["source"] = json!(source(&hw));
-    }
-    object
+    json!(body(topic, partition, record))
 }
 
-/// Inserts bytes as a string under `name`, or in hexadecimal under `name_hex` if they are not
-/// UTF-8.
-fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
-    let text = bytes.map(std::str::from_utf8);
-    match text {
-        None => object.insert(name.to_owned(), Value::Null),
-        Some(Ok(text)) => object.insert(name.to_owned(), json!(text)),
-        Some(Err(_)) => object.insert(format!("{name}_hex"), json!(hex(bytes.unwrap_or_default()))),
-    };
+pub(crate) fn body(topic: &str, partition: i32, record: &ReadRecord) -> Record {
+    let (key, key_hex) = text_or_hex(record.key.as_deref());
+    let (value, value_hex) = text_or_hex(record.value.as_deref());
+    let headers = record.headers.iter().map(|(name, value)| {
+        let (value, value_hex) = text_or_hex(Some(value));
+        build!(RecordHeader { name: name.clone(), value: value.flatten(), value_hex })
+    });
+    build!(Record {
+        topic: topic.to_owned(),
+        partition,
+        offset: record.offset.to_string(),
+        timestamp: time_text(record.timestamp),
+        leader_epoch: record.leader_epoch,
+        key,
+        key_hex,
+        value,
+        value_hex,
+        headers: headers.collect(),
+        source: hw_header(&record.headers).map(|hw| source(&hw))
+    })
+}
+
+/// Returns bytes as text or null, or else in hexadecimal if they are not UTF-8.
+fn text_or_hex(bytes: Option<&[u8]>) -> (Option<Option<String>>, Option<String>) {
+    match bytes.map(std::str::from_utf8).transpose() {
+        Ok(text) => (Some(text.map(str::to_owned)), None),
+        Err(_) => (None, bytes.map(hex)),
+    }
 }
 
 /// Formats the source database position that a record's `hw` header contains (rule P6).

@@ -3,17 +3,19 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
+use highwater_api::build;
+use highwater_api::problem::ErrorResponse;
 
 /// Builds the JSON error response for a rejected HTTP request. The body has Kafka Connect's error
 /// fields, plus Highwater's error code, cause and remedy (rule U3).
 pub fn http_error(status: StatusCode, code: &str, what: &str, remedy: &str) -> Response {
-    let body = serde_json::json!({
-        "error_code": status.as_u16(),
-        "message": what,
-        "code": code,
-        "what": what,
-        "kept": "everything: nothing was changed",
-        "do": remedy,
+    let body = build!(ErrorResponse {
+        error_code: status.as_u16(),
+        message: what.to_owned(),
+        code: code.to_owned(),
+        what: what.to_owned(),
+        kept: "everything: nothing was changed".to_owned(),
+        remedy: remedy.to_owned()
     });
     (status, Json(body)).into_response()
 }

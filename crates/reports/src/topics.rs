@@ -12,14 +12,18 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session};
+use highwater_api::build;
+use highwater_api::topics::{
+    ChangedRow, DescribedTable, ListedTopic, PageEnd, Record, RecordPage, RecordQuery,
+    SourceTables, TableQuery, TopicList,
+};
 use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
 use highwater_connector::TableDescription;
 use highwater_control::cluster::Cluster;
 use highwater_control::error::{CommandError, Exit};
 use highwater_kafka::{Bootstrap, ErrorCode, OffsetSpec, ReadRecord};
 use highwater_worker::Worker;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::Map;
 use tokio::sync::Semaphore;
 
 use super::row_history;
@@ -77,42 +81,28 @@ pub(super) fn failed(error: impl Into<CommandError>) -> Response {
 async fn list(
     State(topics): State<Arc<Topics>>,
     Extension(pass): Extension<Session>,
-) -> Result<Json<Value>, Response> {
+) -> Result<Json<TopicList>, Response> {
     let mut all = topics.cluster.admin.topics().await.map_err(failed)?;
     all.retain(|topic| pass.allows(Operation::Describe, Resource::Topic(&topic.name)));
     all.sort_by(|a, b| a.name.cmp(&b.name));
     // Not every cluster reports sizes to every client.
     let sizes = topics.cluster.admin.topic_sizes().await.unwrap_or_default();
     let all = all.iter().map(|topic| {
-        json!({
-            "name": topic.name,
-            "partitions": topic.partitions,
-            "internal": topic.internal || highwater_access::is_internal(&topic.name),
-            "bytes": sizes.get(&topic.name).map(ToString::to_string),
+        build!(ListedTopic {
+            name: topic.name.clone(),
+            partitions: topic.partitions,
+            internal: topic.internal || highwater_access::is_internal(&topic.name),
+            bytes: sizes.get(&topic.name).map(ToString::to_string),
         })
     });
-    Ok(Json(json!({ "topics": all.collect::<Value>() })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Selection {
-    /// The partition to read. The default is the first partition that has records.
-    partition: Option<i32>,
-    /// The first offset to read. By default, a search starts at the beginning of the partition, and
-    /// any other read starts near the end.
-    from: Option<i64>,
-    limit: Option<usize>,
-    /// Text that the key or the value must contain.
-    #[serde(default)]
-    q: String,
+    Ok(Json(build!(TopicList { topics: all.collect() })))
 }
 
 async fn records(
     State(topics): State<Arc<Topics>>,
     Path(topic): Path<String>,
-    selection: Result<Query<Selection>, QueryRejection>,
-) -> Result<(Extension<Verbatim>, Json<Value>), Response> {
+    selection: Result<Query<RecordQuery>, QueryRejection>,
+) -> Result<(Extension<Verbatim>, Json<RecordPage>), Response> {
     let remedy =
         format!("send q, and partition, from and limit as numbers; limit is 1 to {MAX_RECORDS}");
     let invalid =
@@ -142,9 +132,9 @@ async fn records(
 async fn read(
     cluster: &Cluster,
     topic: &str,
-    Selection { partition, from, q, .. }: &Selection,
+    RecordQuery { partition, from, q, .. }: &RecordQuery,
     limit: usize,
-) -> Result<Value, CommandError> {
+) -> Result<RecordPage, CommandError> {
     let partitions = match cluster.admin.partitions(topic).await {
         Err(error) if error.is(ErrorCode::INVALID_TOPIC_EXCEPTION) => None,
         partitions => partitions?,
@@ -194,18 +184,24 @@ async fn read(
             found.push(truncated(topic, *partition, record, MAX_BYTES / limit));
         }
     }
-    let stopped = [(next >= end, "end"), (found.len() == limit, "limit")];
-    Ok(json!({
-        "topic": topic,
-        "partition": partition,
-        "partitions": partitions.len(),
-        "filled_partitions": filled,
-        "start": start.to_string(),
-        "end": end.to_string(),
-        "from": first.to_string(),
-        "next": next.to_string(),
-        "stopped": stopped.into_iter().find(|it| it.0).map_or("time", |it| it.1),
-        "records": found,
+    let stopped = if next >= end {
+        PageEnd::End
+    } else if found.len() == limit {
+        PageEnd::Limit
+    } else {
+        PageEnd::Time
+    };
+    Ok(build!(RecordPage {
+        topic: topic.to_owned(),
+        partition: *partition,
+        partitions: partitions.len(),
+        filled_partitions: filled,
+        start: start.to_string(),
+        end: end.to_string(),
+        from: first.to_string(),
+        next: next.to_string(),
+        stopped,
+        records: found,
     }))
 }
 
@@ -219,8 +215,8 @@ async fn filled_partitions(cluster: &Cluster, topic: &str) -> Vec<i32> {
         .collect()
 }
 
-/// Returns the record's JSON, with at most `budget` bytes of its headers, key and value.
-fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: usize) -> Value {
+/// Returns the record, with at most `budget` bytes of its headers, key and value.
+fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: usize) -> Record {
     let row = row_of(topic, &record);
     let mut omitted = 0;
     record.headers.retain(|(name, value)| {
@@ -235,18 +231,14 @@ fn truncated(topic: &str, partition: i32, mut record: ReadRecord, mut budget: us
         (omitted, budget) = (omitted + part.len() - length, budget - length);
         part.truncate(length);
     }
-    let mut object = record_text::object(topic, partition, &record);
-    if omitted > 0 {
-        object["omitted_bytes"] = omitted.to_string().into();
-    }
-    if let Some(row) = row {
-        object["row"] = row;
-    }
-    object
+    let mut body = record_text::body(topic, partition, &record);
+    body.omitted_bytes = (omitted > 0).then(|| omitted.to_string());
+    body.row = row;
+    body
 }
 
 /// Returns the table and key of the row that a source's change record is about.
-fn row_of(topic: &str, record: &ReadRecord) -> Option<Value> {
+fn row_of(topic: &str, record: &ReadRecord) -> Option<ChangedRow> {
     let key = record.key.as_deref().filter(|key| key.len() <= MAX_ROW_KEY_BYTES)?;
     let event =
         ChangeEvent::decode(record.offset, Some(key), record.value.as_deref(), &record.headers);
@@ -255,13 +247,7 @@ fn row_of(topic: &str, record: &ReadRecord) -> Option<Value> {
     let columns = Image::parse(key_columns(key)?)?.0.into_iter();
     let key: Map<_, _> =
         columns.map(|(name, json)| (name.into(), row_history::cell(json))).collect();
-    Some(json!({ "table": event.qualified_table()?, "key": key }))
-}
-
-#[derive(Deserialize)]
-struct TableChoice {
-    /// The table whose topic is wanted, if each table has its own.
-    table: Option<String>,
+    Some(build!(ChangedRow { table: event.qualified_table()?.to_owned(), key }))
 }
 
 /// Lists the tables that the connector has described in its schema topic, and names the topic with
@@ -269,11 +255,11 @@ struct TableChoice {
 async fn tables(
     State(topics): State<Arc<Topics>>,
     Path(name): Path<String>,
-    choice: Result<Query<TableChoice>, QueryRejection>,
-) -> Result<Json<Value>, Response> {
+    choice: Result<Query<TableQuery>, QueryRejection>,
+) -> Result<Json<SourceTables>, Response> {
     let connector = topics.worker.summary(&name).ok_or_else(|| connector_not_found(&name))?;
     let Some(schema_topic) = &connector.schema_topic else {
-        return Ok(Json(json!({ "tables": null })));
+        return Ok(Json(SourceTables::default()));
     };
     let all = row_history::descriptions(&topics.cluster, schema_topic).await.map_err(failed)?;
     let wanted = choice.ok().and_then(|Query(choice)| choice.table);
@@ -284,12 +270,12 @@ async fn tables(
         }
         None => None,
     };
-    Ok(Json(json!({ "tables": newest_descriptions(all), "topic": topic })))
+    Ok(Json(build!(SourceTables { tables: Some(newest_descriptions(all)), topic: Some(topic) })))
 }
 
 /// Returns a summary of each table's newest description. Omits dropped tables and the old names of
 /// renamed tables.
-fn newest_descriptions(all: Vec<TableDescription>) -> Vec<Value> {
+fn newest_descriptions(all: Vec<TableDescription>) -> Vec<DescribedTable> {
     let mut tables = BTreeMap::<String, TableDescription>::new();
     let mut names_by_id = BTreeMap::<String, String>::new();
     for table in all {
@@ -305,14 +291,12 @@ fn newest_descriptions(all: Vec<TableDescription>) -> Vec<Value> {
         }
     }
     let entry = |table: &TableDescription| {
-        let key: Vec<_> = table.key_columns().collect();
-        let hidden: Vec<_> = table.identity.hidden.iter().map(|column| &column.name).collect();
-        json!({
-            "table": table.table,
-            "version": table.version,
-            "columns": table.columns.len(),
-            "key": key,
-            "hidden_columns": hidden,
+        build!(DescribedTable {
+            table: table.table.clone(),
+            version: table.version,
+            columns: table.columns.len(),
+            key: table.key_columns().map(String::from).collect(),
+            hidden_columns: table.identity.hidden.iter().map(|it| it.name.clone()).collect()
         })
     };
     tables.values().map(entry).collect()

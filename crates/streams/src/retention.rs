@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use std::sync::Weak;
 use std::time::Duration;
 
+pub use highwater_api::streams::Retention;
 use highwater_kafka::{KafkaError, OffsetSpec};
 use jiff::Timestamp;
 use metrics::gauge;
-use serde::{Deserialize, Serialize};
 
 use crate::registry::Stream;
 use crate::service::Service;
@@ -18,43 +18,6 @@ const MEASURE_EVERY: Duration = Duration::from_secs(15);
 
 /// The length in seconds of the period over which a topic's recent write rate is measured.
 const RECENT: i64 = 3_600;
-
-/// The response of `GET /highwater/v1/streams/NAME/retention`.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct Retention {
-    /// The topic that the stream reads.
-    pub topic: String,
-    /// True if the topic is compacted, so that only the newest record of each key is sure to be
-    /// retained.
-    pub compacted: bool,
-    /// `retention.ms` in seconds, or `None` if records are not deleted by age.
-    pub limit_seconds: Option<f64>,
-    /// `retention.bytes`, or `None` if records are not deleted by size.
-    pub limit_bytes: Option<f64>,
-    /// The age of the oldest record in seconds, which is the period over which rates were measured.
-    pub measured_seconds: f64,
-    /// The topic's write rate in offsets per second. It is the higher of two averages: over all
-    /// retained records, and over the last hour.
-    pub records_per_second: f64,
-    /// The write rate in bytes on disk per second.
-    pub bytes_per_second: f64,
-    /// The catch-up rate of this server's slowest connection in offsets per second, or `None` if no
-    /// connection has had to catch up.
-    pub drain_per_second: Option<f64>,
-}
-
-impl Retention {
-    /// Returns the seconds for which a record is retained at the current rate, or `None` if
-    /// unlimited.
-    pub fn kept_seconds(&self) -> Option<f64> {
-        let by_size = self.limit_bytes.map(|bytes| bytes / self.bytes_per_second);
-        by_size
-            .filter(|seconds| seconds.is_finite())
-            .into_iter()
-            .chain(self.limit_seconds)
-            .reduce(f64::min)
-    }
-}
 
 pub(crate) async fn measure(log: &dyn Log, stream: &Stream) -> Result<Retention, KafkaError> {
     let source = stream.resource.source();

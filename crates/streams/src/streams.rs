@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
+use highwater_api::streams::StreamStatus;
 use highwater_connector::Finding;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -109,6 +110,11 @@ impl Streams {
 
     /// Returns the entries of `GET /highwater/v1/streams`.
     pub fn status(&self) -> Vec<serde_json::Value> {
+        self.statuses().iter().map(|status| serde_json::json!(status)).collect()
+    }
+
+    /// Returns the status of every stream.
+    pub fn statuses(&self) -> Vec<StreamStatus> {
         crate::api::status::all(&self.service)
     }
 

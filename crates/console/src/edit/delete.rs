@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 
 use axum::http::Method;
 use highwater_access::{Operation, Resource};
+use highwater_api::overview::{
+    ConnectorKind, ConnectorOverview, PipelineOverview, ServerOverview, StepKind,
+};
+use highwater_api::topics::TopicList;
 use highwater_control::text::{items, plain, segment};
 use serde_json::{Value, json};
 
@@ -40,7 +44,7 @@ async fn show_page(visit: &Visit, failure: Option<Failure>) -> Page {
     if may(Operation::AlterConfigs)
         && let Ok(planned) = plan(visit, "", json!({})).await
     {
-        data["declared_in"] = planned["declared_in"].clone();
+        data["declared_in"] = json!(planned.declared_in);
     }
     data["may_delete"] = may(Operation::Delete).into();
     data["position"] = visit.field("position").into();
@@ -49,13 +53,13 @@ async fn show_page(visit: &Visit, failure: Option<Failure>) -> Page {
 
 /// Returns what a connector has in its database and in the log, and what reads its topics.
 async fn belongings(visit: &Visit) -> Result<Value, Failure> {
-    let connector = visit.get(&own(visit, "overview")).await?;
-    let mut data = json!({ "is_source": connector["type"] != "sink" });
-    if connector["type"] == "sink" {
+    let connector: ConnectorOverview = visit.fetch(&own(visit, "overview")).await?;
+    let mut data = json!({ "is_source": connector.kind != ConnectorKind::Sink });
+    if connector.kind == ConnectorKind::Sink {
         return Ok(data);
     }
     let config = visit.get_part(&connect(visit, "config")).await;
-    if plain(&connector["class"]).ends_with(".PostgresConnector") {
+    if connector.class.is_some_and(|class| class.ends_with(".PostgresConnector")) {
         let is_known = config.get("connector.class").is_some();
         let name = |key: &str, default| is_known.then(|| config[key].as_str().unwrap_or(default));
         data["postgres"] = json!({
@@ -63,13 +67,13 @@ async fn belongings(visit: &Visit) -> Result<Value, Failure> {
             "publication": name("publication.name", "dbz_publication"),
         });
     }
-    let (name, server) = (visit.param("name"), visit.get(overview::route(visit)).await?);
+    let server: ServerOverview = visit.fetch(overview::route(visit)).await?;
     let is_own =
-        |pipeline: &&Value| items(&pipeline["sources"]).iter().any(|step| step["name"] == name);
-    let pipeline = items(&server["pipelines"]).iter().find(is_own).unwrap_or(&Value::Null);
-    for kind in ["stream", "sink", "group"] {
-        let readers = items(&pipeline["readers"]).iter().filter(|step| step["kind"] == kind);
-        data[format!("{kind}s")] = readers.map(|step| step["name"].clone()).collect();
+        |it: &PipelineOverview| it.sources.iter().any(|step| step.name == visit.param("name"));
+    let pipeline = server.pipelines.into_iter().find(is_own).unwrap_or_default();
+    for kind in [StepKind::Stream, StepKind::Sink, StepKind::Group] {
+        let readers = pipeline.readers.iter().filter(|step| step.kind == kind);
+        data[format!("{kind}s")] = readers.map(|step| step.name.clone()).collect();
     }
     data["topics"] = json!(existing_topics(visit, pipeline).await);
     Ok(data)
@@ -77,14 +81,14 @@ async fn belongings(visit: &Visit) -> Result<Value, Failure> {
 
 /// Returns the existing topics of a source: those of its pipeline, with their schema topics, and any
 /// others that it has written.
-async fn existing_topics(visit: &Visit, pipeline: &Value) -> BTreeSet<String> {
+async fn existing_topics(visit: &Visit, pipeline: PipelineOverview) -> BTreeSet<String> {
     let used = visit.get_part(&connect(visit, "topics")).await;
     let mut own: BTreeSet<_> =
         items(&used[visit.param("name")]["topics"]).iter().map(plain).collect();
-    for topic in items(&pipeline["topics"]).iter().map(plain) {
+    for topic in pipeline.topics {
         own.extend([format!("{topic}.schema"), topic]);
     }
-    let all = visit.get_part("/highwater/v1/topics").await;
-    let names = items(&all["topics"]).iter().map(|topic| plain(&topic["name"]));
+    let all: TopicList = visit.fetch("/highwater/v1/topics").await.unwrap_or_default();
+    let names = all.topics.into_iter().map(|topic| topic.name);
     names.filter(|name| own.contains(name)).collect()
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_api::edits::EditPlan;
 use highwater_control::text::{is_hidden, items, segment};
 use serde_json::{Map, Value, json};
 
@@ -106,11 +107,10 @@ impl Submission {
 
 /// Returns the form's fields, for the worker's `plan` of the pending changes and the class's key
 /// `definitions`. The key `focus` is shown even if it is not set.
-pub(super) fn fields(plan: &Value, definitions: &Value, focus: &str) -> Vec<Value> {
+pub(super) fn fields(plan: &EditPlan, definitions: &Value, focus: &str) -> Vec<Value> {
     let defined = items(definitions).iter().filter_map(|it| it["name"].as_str());
-    let stored =
-        plan["stored"].as_object().into_iter().flat_map(|all| all.keys().map(String::as_str));
-    let changed = items(&plan["changes"]).iter().filter_map(|it| it["key"].as_str());
+    let stored = plan.stored.keys().map(String::as_str);
+    let changed = plan.changes.iter().map(|it| it.key.as_str());
     let mut seen = BTreeSet::from(FIXED);
     let keys = defined.filter(|key| !key.contains('<')).chain(stored).chain(changed);
     let keys = keys.filter(|key| seen.insert(*key));
@@ -122,19 +122,18 @@ pub(super) fn fields(plan: &Value, definitions: &Value, focus: &str) -> Vec<Valu
     keys.enumerate().map(numbered).collect()
 }
 
-fn field(plan: &Value, definitions: &Value, key: &str, has_focus: bool) -> Value {
+fn field(plan: &EditPlan, definitions: &Value, key: &str, has_focus: bool) -> Value {
     let definition = items(definitions).iter().find(|it| it["name"] == key).unwrap_or(&Value::Null);
-    let change = items(&plan["changes"]).iter().find(|it| it["key"] == key);
-    let stored = &plan["stored"][key];
-    let value = change.map_or(stored, |change| &change["after"]);
-    let problems = items(&plan["problems"]).iter().filter(|it| it["key"] == key);
-    let problems: Vec<_> = problems.map(|it| &it["message"]).collect();
+    let change = plan.changes.iter().find(|it| it.key == key);
+    let stored = plan.stored.get(key).map(String::as_str);
+    let value = change.map_or(stored, |change| change.after.as_deref());
+    let problems = plan.problems.iter().filter(|it| it.key == key);
+    let problems: Vec<_> = problems.map(|it| &it.message).collect();
     // The value of a misspelt key may be a secret.
-    let is_misspelt = definition.is_null() && stored.is_null() && !problems.is_empty();
+    let is_misspelt = definition.is_null() && stored.is_none() && !problems.is_empty();
     let is_password = definition["type"] == "PASSWORD";
-    let is_secret =
-        is_password || is_misspelt || items(&plan["secret_keys"]).iter().any(|it| it == key);
-    let shown = value.as_str().filter(|_| !is_misspelt).unwrap_or_default();
+    let is_secret = is_password || is_misspelt || plan.secret_keys.iter().any(|it| it == key);
+    let shown = value.filter(|_| !is_misspelt).unwrap_or_default();
     let help = definition["documentation"].as_str().unwrap_or_default();
     json!({
         "key": key,
@@ -143,13 +142,13 @@ fn field(plan: &Value, definitions: &Value, key: &str, has_focus: bool) -> Value
         "help": help,
         "problems": problems,
         "has_focus": has_focus,
-        "is_main": has_focus || !stored.is_null() || change.is_some() || !problems.is_empty()
+        "is_main": has_focus || stored.is_some() || change.is_some() || !problems.is_empty()
             || PROMINENT.contains(&key)
             || is_password && definition["importance"] == "HIGH",
         "is_secret": is_secret,
-        "is_stored": !stored.is_null(),
+        "is_stored": stored.is_some(),
         "is_changed": change.is_some(),
-        "is_removed": change.is_some() && value.is_null(),
+        "is_removed": change.is_some() && value.is_none(),
         "is_multiline": is_secret && help.contains("PEM")
             || !is_secret && (shown.contains('\n') || shown.len() > LONG_VALUE),
         "has_escapes": shown.contains(|letter| is_hidden(letter) && !matches!(letter, '\n' | '\t')),

@@ -7,6 +7,7 @@ mod settings;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
+use highwater_api::edits::EditPlan;
 use serde_json::{Value, json};
 
 use super::Routes;
@@ -34,8 +35,8 @@ fn done(visit: &Visit, action: &str) -> Response {
 }
 
 /// Asks the worker what a patch would do.
-async fn plan(visit: &Visit, query: &str, patch: Value) -> Result<Value, Failure> {
-    visit.call(Method::POST, &own(visit, &format!("config/plan?{query}")), Some(patch)).await
+async fn plan(visit: &Visit, query: &str, patch: Value) -> Result<EditPlan, Failure> {
+    visit.post(&own(visit, &format!("config/plan?{query}")), patch).await
 }
 
 /// Renders a page below the connector's heading, with the members of `data`.

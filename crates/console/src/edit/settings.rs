@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use axum::Extension;
 use axum::http::{Method, StatusCode};
-use highwater_control::text::{items, plain, segment};
+use highwater_api::edits::EditPlan;
+use highwater_control::text::{or_dash, segment};
 use serde_json::{Map, Value, json};
 
 use super::form::{self, Submission};
@@ -120,19 +121,19 @@ fn keep(visit: &Visit, drafts: &Drafts<Draft>, draft: Draft) -> Result<String, F
 
 async fn show_form(
     visit: &Visit,
-    planned: &Value,
+    planned: &EditPlan,
     draft: Option<String>,
     failure: Option<Failure>,
 ) -> Page {
-    let class = plain(&planned["stored"]["connector.class"]);
+    let class = or_dash(&planned.stored.get("connector.class"));
     let definitions =
         visit.get_part(&format!("/connector-plugins/{}/config", segment(&class))).await;
     let data = json!({
         "fields": form::fields(planned, &definitions, visit.field("focus")),
         "added_rows": form::ADDED_ROWS,
-        "problems": planned["problems"],
-        "declared_in": planned["declared_in"],
-        "is_unchanged": visit.field("action") == "preview" && items(&planned["changes"]).is_empty(),
+        "problems": planned.problems,
+        "declared_in": planned.declared_in,
+        "is_unchanged": visit.field("action") == "preview" && planned.changes.is_empty(),
         "is_submitted": !visit.field("action").is_empty(),
         "draft": draft,
     });
@@ -182,17 +183,15 @@ async fn preview(
         Ok(planned) => planned,
         Err(failure) => return offer_retry(visit, drafts, patch, failure).await,
     };
-    patch.retain(|key, _| items(&planned["changes"]).iter().any(|change| change["key"] == *key));
-    if patch.is_empty()
-        || !items(&planned["problems"]).is_empty()
-        || !planned["declared_in"].is_null()
-    {
+    patch.retain(|key, _| planned.changes.iter().any(|change| change.key == *key));
+    if patch.is_empty() || !planned.problems.is_empty() || planned.declared_in.is_some() {
         let draft = keep(visit, drafts, Draft { patch, ..Draft::default() })?;
         return show_form(visit, &planned, Some(draft), failure).await;
     }
-    let revision = plain(&planned["revision"]);
+    let revision = planned.revision.clone();
     let needs_consent = consent != Some(revision.as_str())
-        && ["new_addresses", "kept_secrets"].iter().all(|list| !items(&planned[list]).is_empty());
+        && !planned.new_addresses.is_empty()
+        && !planned.kept_secrets.is_empty();
     if !needs_consent {
         let query = format!("connect=true&revision={}", segment(&revision));
         planned = match plan(visit, &query, json!(patch)).await {

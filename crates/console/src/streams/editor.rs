@@ -4,7 +4,9 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use highwater_access::{Operation, Resource};
-use highwater_control::text::{items, plain, segment};
+use highwater_api::streams::{PreviewRecord, StreamPreview};
+use highwater_api::topics::TopicList;
+use highwater_control::text::segment;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
@@ -35,9 +37,8 @@ fn version_of(stored: &Value) -> String {
 
 /// Returns the topics that have a schema topic, which are those of database sources.
 async fn trails(visit: &Visit) -> Vec<String> {
-    let answer = visit.get_part("/highwater/v1/topics").await;
-    let names: Vec<_> =
-        items(&answer["topics"]).iter().map(|topic| plain(&topic["name"])).collect();
+    let all: TopicList = visit.fetch("/highwater/v1/topics").await.unwrap_or_default();
+    let names: Vec<_> = all.topics.into_iter().map(|topic| topic.name).collect();
     let described = names.iter().filter_map(|name| name.strip_suffix(".schema"));
     described.filter(|trail| names.iter().any(|name| name == trail)).map(str::to_owned).collect()
 }
@@ -138,12 +139,12 @@ impl Editor<'_> {
             return json!({ "needs": "grant" });
         }
         let path = format!("/highwater/v1/topics/{}/stream-preview", segment(topic));
-        let answer = async { visit.call(Method::POST, &path, Some(self.config()?)).await };
+        let answer = async { visit.post::<StreamPreview>(&path, self.config()?).await };
         match answer.await {
-            Ok(mut preview) => {
-                let records: Value = items(&preview["records"]).iter().map(summary).collect();
-                preview["records"] = records;
-                preview
+            Ok(preview) => {
+                let mut data = json!(preview);
+                data["records"] = preview.records.iter().map(summary).collect();
+                data
             }
             Err(failure) => json!({ "failure": failure.error }),
         }
@@ -190,12 +191,12 @@ impl Editor<'_> {
 }
 
 /// Returns a delivered record as text, with the parts that its line in the list shows.
-fn summary(delivered: &Value) -> Value {
-    let whole = &delivered["record"];
+fn summary(delivered: &PreviewRecord) -> Value {
+    let whole = &delivered.record;
     let record = if whole["specversion"].is_string() { &whole["data"] } else { whole };
     let row = [&record["after"], &record["before"]].into_iter().find(|row| row.is_object());
     json!({
-        "offset": delivered["offset"],
+        "offset": delivered.offset,
         "operation": record["op_type"].as_str(),
         "table": record["qual_table"].as_str(),
         "row": row.map(Value::to_string),

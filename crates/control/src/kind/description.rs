@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use highwater_connector::name_part;
 use http::Uri;
-use serde::Serialize;
 
 /// A connector's settings.
 pub type Settings = BTreeMap<String, String>;
@@ -23,31 +22,6 @@ pub fn origin(url: &str) -> Option<String> {
     (!origin.contains("${") && origin.parse::<Uri>().is_ok()).then_some(origin)
 }
 
-/// A target's address. Parts that do not apply are omitted.
-#[derive(PartialEq, Eq, Debug, Default, Serialize)]
-#[non_exhaustive]
-pub struct Place {
-    /// The product's name.
-    pub system: &'static str,
-    /// `None` if the address comes from a reference to a secret.
-    pub address: Option<String>,
-    /// The database.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub database: Option<String>,
-    /// The schema that receives all tables.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub schema: Option<String>,
-    /// A catalog's warehouse.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub warehouse: Option<String>,
-    /// The table that receives all records.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub table: Option<String>,
-    /// The sink's `write.mode`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub mode: Option<String>,
-}
-
 /// Joins the parts of a table's name, with quotes where they are needed.
 pub fn dotted(parts: Vec<String>) -> String {
     parts.iter().map(|part| name_part(part)).collect::<Vec<_>>().join(".")
@@ -57,13 +31,6 @@ pub fn dotted(parts: Vec<String>) -> String {
 pub fn literal_setting(settings: &Settings, key: &str) -> Option<String> {
     let value = setting(settings, key);
     (!value.is_empty() && !value.contains("${")).then(|| value.to_owned())
-}
-
-impl Place {
-    /// Describes a target by its system and address alone.
-    pub fn new(system: &'static str, address: Option<String>) -> Self {
-        Self { system, address, ..Self::default() }
-    }
 }
 
 /// The facts from which one sink names the tables of one source.

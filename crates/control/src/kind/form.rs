@@ -1,8 +1,6 @@
 //! A destination's form in the guided start, and the values that it submits.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 /// An input of a form.
 #[derive(Clone, Debug, Serialize)]
@@ -65,22 +63,4 @@ impl Form {
         self.example = example;
         self
     }
-}
-
-/// The destination of a requested pipeline. It has no `Debug`, because it holds secrets.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct DestinationRequest {
-    /// The name of its form. The default is a stream.
-    #[serde(rename = "type")]
-    pub kind: Option<String>,
-    /// Its URL.
-    pub url: String,
-    /// A database's password, or a webhook's signing secret.
-    pub secret: String,
-    /// Whether the sink may replace the rows that a database has.
-    pub overwrite: bool,
-    /// Further secrets, under the names of the command's environment variables.
-    pub variables: BTreeMap<String, String>,
 }

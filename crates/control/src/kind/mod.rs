@@ -24,9 +24,11 @@ use crate::operator::Operator;
 
 pub use copies::{Defect, Inventory, Refill, TargetCheck, TargetState, incomplete};
 pub use cutover::{CUTOVER_REFUSED, CutoverLog, CutoverTarget, Marker, Phase, Rejected, refused};
-pub use description::{Naming, Place, Settings, dotted, literal_setting, origin, setting};
+pub use description::{Naming, Settings, dotted, literal_setting, origin, setting};
 pub use draft::{Draft, REJECTED, ReplicateOptions, SchemaLevel, name_taken, rejected};
-pub use form::{DestinationRequest, Field, Form};
+pub use form::{Field, Form};
+pub use highwater_api::pipelines::DestinationRequest;
+pub use highwater_api::target::Place;
 pub use location::Location;
 pub use registry::Kinds;
 pub use target::{SinkMatch, Target};

@@ -7,7 +7,10 @@ pub mod configs;
 pub mod findings;
 pub mod status;
 pub mod tables;
+mod typed;
 pub mod watch;
+
+pub use typed::{decode, fetch, post, with_query};
 
 use async_trait::async_trait;
 use http::{Method, StatusCode};
@@ -47,7 +50,7 @@ pub trait Server {
         self.send(method, path, body).await
     }
 
-    /// Calls a route with GET.
+    /// Calls a route with GET. [`fetch`] also decodes the response.
     async fn get(&self, path: &str) -> Result<Value, CommandError> {
         self.call(Method::GET, path, None).await
     }

@@ -1,19 +1,21 @@
 //! Lists a source connector's tables, and requests their snapshots.
 
+use highwater_api::build;
+use highwater_api::snapshots::SnapshotRequest;
+use highwater_api::topics::SourceTables;
 use http::Method;
 use serde_json::json;
 
-use super::{Server, own_path};
+use super::{Server, fetch, own_path};
 use crate::error::{CommandError, Exit};
-use crate::text::{items, plain};
 
 /// Returns the names of the tables for which a source connector has published a schema.
 pub async fn described_tables(
     api: &dyn Server,
     connector: &str,
 ) -> Result<Vec<String>, CommandError> {
-    let described = api.get(&own_path(connector, "/tables")).await?;
-    Ok(items(&described["tables"]).iter().map(|entry| plain(&entry["table"])).collect())
+    let described: SourceTables = fetch(api, &own_path(connector, "/tables")).await?;
+    Ok(described.tables.into_iter().flatten().map(|entry| entry.table).collect())
 }
 
 /// Requests snapshots of `tables`, and prints a warning for each table that the connector rejects.
@@ -25,7 +27,8 @@ pub async fn request_snapshots(
 ) -> Result<(), CommandError> {
     let path = own_path(name, "/snapshots");
     let request = async |tables: &[String]| {
-        api.call(Method::POST, &path, Some(&json!({ "tables": tables }))).await.map(drop)
+        let body = build!(SnapshotRequest { tables: tables.to_vec() });
+        api.call(Method::POST, &path, Some(&json!(body))).await.map(drop)
     };
     let mut result = request(tables).await;
     // One table that the connector does not capture, such as an unpublished one, fails the whole request.

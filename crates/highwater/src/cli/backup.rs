@@ -6,13 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Method;
+use highwater_api::backup::{
+    BackupRequest, BackupResult, CopyJob, JobState, RestoreRequest, RestoreResult,
+};
+use highwater_api::build;
 use highwater_control::error::{CommandError, blocking};
+use highwater_control::server::{decode, fetch};
+use highwater_control::text::or_dash;
 use highwater_log::{CopyError, CopyProgress, Log, LogConfig, Occupancy, RealFileSystem, look};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::args::{BackupArguments, Cli, RestoreArguments, TopicRestore};
-use crate::output::{self, Progress, Report};
+use crate::output::{Progress, Report};
 use crate::server::{backed_up, exit_of, failed, restored};
 
 /// Interval at which the progress of a backup or restore is polled.
@@ -21,26 +28,26 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 /// Runs `highwater backup`.
 pub(crate) async fn backup(cli: &Cli, asked: &BackupArguments) -> Result<Report, CommandError> {
     let result = match &asked.data_dir {
-        None => by_server(cli, "backup", &json!({ "dir": asked.dir })).await?,
+        None => by_server(cli, "backup", &build!(BackupRequest { dir: asked.dir.clone() })).await?,
         Some(data_dir) => {
             let (data_dir, dir) = (data_dir.clone(), asked.dir.clone());
             here(move |progress| {
                 let log = open(&data_dir)?;
                 let done = log.backup(&dir, progress)?;
                 log.close()?;
-                Ok(backed_up(&dir, &done))
+                Ok(json!(backed_up(&dir, &done)))
             })
             .await?
         }
     };
-    let plain = |key: &str| output::plain(&result[key]);
+    let done: BackupResult = decode(&result)?;
     let text = format!(
         "backed up {} topics with {} partitions into {}: {} bytes, of which {} were copied in this run",
-        plain("topics"),
-        plain("partitions"),
-        plain("dir"),
-        plain("bytes"),
-        plain("bytes_copied"),
+        done.topics,
+        done.partitions,
+        done.dir.display(),
+        done.bytes,
+        done.bytes_copied
     );
     Ok(Report::new(result, text))
 }
@@ -53,12 +60,12 @@ pub(crate) async fn restore(asked: &RestoreArguments) -> Result<Report, CommandE
         Ok(restored(&highwater_log::restore(fs, &dir, &data_dir, progress)?))
     })
     .await?;
-    let topics = result["topics"].as_array().map_or(0, Vec::len);
+    let topics = result.topics.len();
     let data_dir = asked.data_dir.display();
     let text = format!(
         "restored {topics} topics into {data_dir}; start with: highwater server --data-dir {data_dir}"
     );
-    Ok(Report::new(result, text))
+    Ok(Report::new(json!(result), text))
 }
 
 /// Runs `highwater topic restore`.
@@ -66,7 +73,11 @@ pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Rep
     let TopicRestore { dir, topic, name, data_dir } = asked;
     let result = match data_dir {
         None => {
-            let body = json!({ "dir": dir, "topic": topic, "as": name });
+            let body = build!(RestoreRequest {
+                dir: dir.clone(),
+                topic: topic.clone(),
+                name: name.clone()
+            });
             by_server(cli, "restore", &body).await?
         }
         Some(data_dir) => {
@@ -76,16 +87,17 @@ pub(crate) async fn restore_topic(cli: &Cli, asked: &TopicRestore) -> Result<Rep
                 let log = open(&data_dir)?;
                 let done = log.restore_topic(&dir, &topic, name.as_deref(), progress)?;
                 log.close()?;
-                Ok(restored(&done))
+                Ok(json!(restored(&done)))
             })
             .await?
         }
     };
-    let id = result["new_id"].as_str().map_or_else(String::new, |id| {
+    let done: RestoreResult = decode(&result)?;
+    let id = done.new_id.map_or_else(String::new, |id| {
         format!(", with the new id {id}, because another topic has the original id")
     });
-    let name = output::plain(&result["topics"][0]);
-    let text = format!("restored topic {name}: {} bytes{id}", output::plain(&result["bytes"]));
+    let name = or_dash(&done.topics.first());
+    let text = format!("restored topic {name}: {} bytes{id}", done.bytes);
     Ok(Report::new(result, text))
 }
 
@@ -101,9 +113,9 @@ fn open(data_dir: &Path) -> Result<Log, CopyError> {
 }
 
 /// Runs a backup or restore in this process, without a server, and prints its progress.
-async fn here(
-    work: impl FnOnce(&CopyProgress) -> Result<Value, CopyError> + Send + 'static,
-) -> Result<Value, CommandError> {
+async fn here<T: Send + 'static>(
+    work: impl FnOnce(&CopyProgress) -> Result<T, CopyError> + Send + 'static,
+) -> Result<T, CommandError> {
     let progress = Arc::new(CopyProgress::default());
     let copied = Arc::clone(&progress);
     let mut working = std::pin::pin!(blocking(move || work(&copied)));
@@ -120,23 +132,30 @@ async fn here(
 }
 
 /// Starts a backup or restore job on the server and waits for its result.
-async fn by_server(cli: &Cli, what: &str, body: &Value) -> Result<Value, CommandError> {
+async fn by_server(cli: &Cli, what: &str, body: &impl Serialize) -> Result<Value, CommandError> {
     let (api, path) = (Api::of(cli)?, format!("/highwater/v1/{what}"));
-    api.call(Method::POST, &path, Some(body)).await?;
+    api.call(Method::POST, &path, Some(&json!(body))).await?;
     let mut shown = Progress::new();
     loop {
         tokio::time::sleep(PROGRESS_INTERVAL).await;
-        let job = api.get(&path).await?;
-        let bytes = |key: &str| job[key].as_str().and_then(|text| text.parse().ok()).unwrap_or(0);
-        match job["state"].as_str() {
-            Some("running") => shown.say(&how_far(bytes("bytes_done"), bytes("bytes_total"))),
-            Some("done") => return Ok(job["result"].clone()),
-            _ => {
-                let part = |name: &str| output::plain(&job["error"][name]);
-                let exit = exit_of(&part("code"));
-                return Err(CommandError::new(exit, &part("code"), part("what"))
-                    .kept(part("kept"))
-                    .remedy(part("do")));
+        let job: CopyJob<Value> = fetch(&api, &path).await?;
+        let bytes = |text: Option<String>| text.and_then(|text| text.parse().ok()).unwrap_or(0);
+        match (job.state, job.error) {
+            (JobState::Running, _) => {
+                shown.say(&how_far(bytes(job.bytes_done), bytes(job.bytes_total)))
+            }
+            (JobState::Done, _) => return Ok(job.result.flatten().into()),
+            (_, Some(error)) => {
+                let error = error.details();
+                return Err(CommandError::new(exit_of(&error.code), &error.code, error.what)
+                    .kept(or_dash(&error.kept))
+                    .remedy(or_dash(&error.remedy)));
+            }
+            // A restart makes the server forget its job.
+            (state, None) => {
+                let mut error = failed(&CopyError::Stopped);
+                error.what = format!("the server reports the state of the {what} as {state}");
+                return Err(error);
             }
         }
     }

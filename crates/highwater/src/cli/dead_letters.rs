@@ -2,16 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::http::Method;
+use highwater_api::delivery::{
+    DeadLetter, DeadLetterIds, DeadLetterQuery, DeadLetterResults, DeadLetters, LetterResolution,
+    LetterResult, ReplayMethod,
+};
+use highwater_api::{Received, build};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{own_path, url_flag};
-use serde_json::{Value, json};
+use highwater_control::server::{fetch, own_path, post, url_flag, with_query};
+use highwater_control::text::{or_dash, safe};
+use serde_json::json;
 
-use super::api::{Api, segment};
+use super::api::Api;
 use super::args::Cli;
 use super::args::delivery::DeadLettersCommand;
-use super::status::safe;
-use crate::output::{self, Output, items, plain, shell_word};
+
+use crate::output::{self, Output, items, shell_word};
 
 /// The server's limit of letters in one request.
 const PAGE: usize = 500;
@@ -24,7 +29,7 @@ pub(crate) async fn run(cli: &Cli, command: &DeadLettersCommand) -> Result<(), C
     match command {
         DeadLettersCommand::List { connector, all, after, limit } => {
             let page = page(&api, connector, after.as_deref(), *limit, *all).await?;
-            Ok(output::result(cli.output, &page, &list_text(&api, connector, &page))?)
+            Ok(output::result(cli.output, &page.json, &list_text(&api, connector, &page.body))?)
         }
         DeadLettersCommand::Replay { connector, ids } => {
             resolve(&api, connector, "replay", ids, cli.output).await
@@ -41,35 +46,41 @@ async fn page(
     after: Option<&str>,
     limit: usize,
     all: bool,
-) -> Result<Value, CommandError> {
-    let after = after.map(|id| format!("&after={}", segment(id))).unwrap_or_default();
-    api.get(&own_path(name, &format!("/dead-letters?limit={limit}&all={all}{after}"))).await
+) -> Result<Received<DeadLetters>, CommandError> {
+    let query =
+        build!(DeadLetterQuery { after: after.map(str::to_owned), limit: Some(limit), all });
+    fetch(api, &with_query(&own_path(name, "/dead-letters"), &query)).await
 }
 
-fn list_text(api: &Api, name: &str, page: &Value) -> String {
-    let row = |letter: &Value| {
-        let cause = match letter["code"].is_string() {
-            true => format!("{}: {}", safe(&letter["code"]), safe(&letter["what"])),
-            false => "not stored".to_owned(),
+fn list_text(api: &Api, name: &str, page: &DeadLetters) -> String {
+    let row = |letter: &DeadLetter| {
+        let cause = match &letter.code {
+            Some(code) => safe(format!("{code}: {}", or_dash(&letter.what))),
+            None => "not stored".to_owned(),
         };
-        let cells =
-            ["id", "at", "state", "table", "key"].map(|name| output::cut(safe(&letter[name]), 60));
-        cells.into_iter().chain([cause]).collect()
+        let cells = [
+            letter.id.clone(),
+            or_dash(&letter.at),
+            letter.state.to_string(),
+            or_dash(&letter.table),
+            or_dash(&letter.key),
+        ];
+        cells.into_iter().map(|cell| output::cut(safe(cell), 60)).chain([cause]).collect()
     };
-    let rows: Vec<_> = items(&page["dead_letters"]).iter().map(row).collect();
+    let rows: Vec<_> = page.dead_letters.iter().map(row).collect();
     let table =
         output::table(&["ID", "TIME", "STATE", "TABLE", "KEY", "CAUSE"], &rows, "no dead letters");
-    let mut facts = vec![(
-        "pending",
-        format!("{} in topic {}", plain(&page["pending"]), plain(&page["topic"])),
-    )];
-    facts.extend(page["next"].as_str().map(|next| ("more", format!("add --after {next}"))));
+    let mut facts = vec![("pending", format!("{} in topic {}", page.pending, page.topic))];
+    facts.extend(page.next.as_ref().map(|next| ("more", format!("add --after {next}"))));
     let command =
         |verb| format!("highwater dead-letters {verb} {}{}", shell_word(name), url_flag(api));
-    if page["pending"] != "0" {
-        facts.extend((page["replay"] != "unsupported").then(|| ("replay", command("replay"))));
+    if page.pending != "0" {
         facts.extend(
-            (page["replay"] == "resend").then(|| ("note", "a replay is out of order".to_owned())),
+            (page.replay != ReplayMethod::Unsupported).then(|| ("replay", command("replay"))),
+        );
+        facts.extend(
+            (page.replay == ReplayMethod::Resend)
+                .then(|| ("note", "a replay is out of order".to_owned())),
         );
         facts.push(("dismiss", command("dismiss") + " --all"));
     }
@@ -80,9 +91,9 @@ fn list_text(api: &Api, name: &str, page: &Value) -> String {
 async fn pending_ids(api: &Api, name: &str) -> Result<Vec<String>, CommandError> {
     let mut ids = Vec::<String>::new();
     loop {
-        let page = page(api, name, ids.last().map(String::as_str), PAGE, false).await?;
-        ids.extend(items(&page["dead_letters"]).iter().map(|letter| plain(&letter["id"])));
-        if page["next"].is_null() {
+        let page = page(api, name, ids.last().map(String::as_str), PAGE, false).await?.body;
+        ids.extend(page.dead_letters.iter().map(|letter| letter.id.clone()));
+        if page.next.is_none() {
             return Ok(ids);
         }
     }
@@ -99,22 +110,24 @@ async fn resolve(
     let (path, mut progress) =
         (own_path(name, &format!("/dead-letters/{verb}")), output::Progress::new());
     let (mut results, mut notes) = (Vec::new(), BTreeSet::new());
+    let mut sent = Vec::new();
     for chunk in ids.chunks(PAGE) {
-        let mut remaining = json!(chunk);
-        while !items(&remaining).is_empty() {
+        let mut remaining = chunk.to_vec();
+        while !remaining.is_empty() {
             progress.say(&format!("{} of {} dead letters", results.len(), ids.len()));
-            let mut answer =
-                api.call(Method::POST, &path, Some(&json!({ "ids": remaining }))).await?;
-            results.extend_from_slice(items(&answer["results"]));
-            notes.extend(answer["note"].as_str().map(str::to_owned));
-            remaining = answer["remaining"].take();
+            let request = build!(DeadLetterIds { ids: remaining });
+            let answer: Received<DeadLetterResults> = post(api, &path, &request).await?;
+            sent.extend_from_slice(items(&answer.json["results"]));
+            results.extend(answer.body.results);
+            notes.extend(answer.body.note);
+            remaining = answer.body.remaining;
         }
     }
     progress.end();
-    let document = json!({ "note": notes.first(), "results": results });
+    let document = json!({ "note": notes.first(), "results": sent });
     let text: Vec<_> = [results_text(&results)].into_iter().chain(notes).collect();
     output::result(format, &document, &text.join("\n\n"))?;
-    let failed = results.iter().filter(|result| result["state"] == "failed").count();
+    let failed = results.iter().filter(|result| result.state == LetterResolution::Failed).count();
     if failed == 0 {
         return Ok(());
     }
@@ -129,13 +142,13 @@ async fn resolve(
 }
 
 /// Formats one line for each distinct result.
-fn results_text(results: &[Value]) -> String {
+fn results_text(results: &[LetterResult]) -> String {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for result in results {
         groups
-            .entry([safe(&result["state"]), safe(&result["detail"])])
+            .entry([safe(&result.state), safe(or_dash(&result.detail))])
             .or_default()
-            .push(plain(&result["id"]));
+            .push(result.id.as_str());
     }
     let rows = groups.into_iter().map(|([state, detail], ids)| {
         let more = if ids.len() > NAMED { " …" } else { "" };

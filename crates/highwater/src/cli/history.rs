@@ -1,6 +1,10 @@
 //! `highwater history`: prints the changes of one row, which the server finds piece by piece.
 
+use highwater_api::row_history::{EntryKind, HistoryEntry, KeyValue, RowHistory, RowHistoryQuery};
+use highwater_api::topics::{SourceTables, TableQuery};
+use highwater_api::{Received, build};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{fetch, own_path, with_query};
 use highwater_control::text::printable;
 use highwater_control::units::grouped;
 use serde_json::Value;
@@ -9,7 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::api::Api;
 use super::args::Cli;
 use super::args::history::HistoryArguments;
-use crate::output::{self, Output, Progress, items, plain, segment, shell_word};
+use crate::output::{self, Output, Progress, items, segment, shell_word};
 
 /// Maximum number of entries that one request asks for.
 const PIECE_ENTRIES: usize = 500;
@@ -34,8 +38,9 @@ pub(super) async fn run(cli: &Cli, arguments: &HistoryArguments) -> Result<(), C
 struct Search<'a> {
     arguments: &'a HistoryArguments,
     output: Output,
-    /// The latest response, without its entries.
-    latest: Option<Value>,
+    /// The latest response.
+    latest: Option<Received<RowHistory>>,
+    /// The entries of all responses, as the server sent them.
     entries: Vec<Value>,
 }
 
@@ -47,19 +52,20 @@ impl Search<'_> {
         let mut left = arguments.max as usize;
         loop {
             let path = path(&topic, arguments, continuation.as_deref(), left.min(PIECE_ENTRIES));
-            let mut piece = api.get(&path).await.map_err(|error| explained(error, arguments))?;
+            let piece: Received<RowHistory> =
+                fetch(api, &path).await.map_err(|error| explained(error, arguments))?;
             progress.end();
-            let entries = piece["entries"].take();
+            let entries = &piece.body.entries;
             if self.output == Output::Text {
-                for entry in items(&entries) {
-                    output::line(&entry_text(entry, &piece, arguments))?;
+                for entry in entries {
+                    output::line(&entry_text(entry, &piece.body.topic, arguments))?;
                 }
             } else {
-                self.entries.extend_from_slice(items(&entries));
+                self.entries.extend_from_slice(items(&piece.json["entries"]));
             }
-            left = left.saturating_sub(items(&entries).len());
-            continuation = piece["continue"].as_str().map(str::to_owned);
-            let [searched, total] = ["searched", "total"].map(|it| grouped(&plain(&piece[it])));
+            left = left.saturating_sub(entries.len());
+            continuation.clone_from(&piece.body.continuation);
+            let [searched, total] = [&piece.body.searched, &piece.body.total].map(|it| grouped(it));
             self.latest = Some(piece);
             if continuation.is_none() || left == 0 {
                 return Ok(());
@@ -70,12 +76,10 @@ impl Search<'_> {
 
     /// Prints the searched range, or the whole JSON document.
     fn finish(self) -> std::io::Result<()> {
-        let Some(mut document) = self.latest else { return Ok(()) };
-        let sentences = std::iter::once(&document["summary"]).chain(items(&document["notes"]));
-        let mut lines: Vec<_> = sentences.map(plain).collect();
-        let warnings = items(&document["warnings"]).iter();
-        lines.extend(warnings.map(|warning| format!("Warning: {}", plain(warning))));
-        if let Some(continuation) = document["continue"].as_str() {
+        let Some(Received { body, json: mut document, .. }) = self.latest else { return Ok(()) };
+        let mut lines: Vec<_> = std::iter::once(body.summary).chain(body.notes).collect();
+        lines.extend(body.warnings.iter().map(|warning| format!("Warning: {warning}")));
+        if let Some(continuation) = body.continuation {
             let command = command(self.arguments, &self.arguments.key);
             lines.push(format!("To continue: {command} --continue {continuation}"));
         }
@@ -87,9 +91,10 @@ impl Search<'_> {
 /// Returns the topic with the table's changes. A name that is not that of a visible connector is
 /// taken as a topic, so that a grant on the topic is enough.
 async fn topic(api: &Api, arguments: &HistoryArguments) -> Result<String, CommandError> {
-    let (source, table) = (segment(&arguments.source), segment(&arguments.table));
-    match api.get(&format!("/highwater/v1/connectors/{source}/tables?table={table}")).await {
-        Ok(listing) => listing["topic"].as_str().map(str::to_owned).ok_or_else(|| {
+    let query = build!(TableQuery { table: Some(arguments.table.clone()) });
+    let path = with_query(&own_path(&arguments.source, "/tables"), &query);
+    match fetch::<SourceTables>(api, &path).await {
+        Ok(listing) => listing.topic.flatten().ok_or_else(|| {
             let what = format!(
                 "connector {} is not a database source, or its configuration is invalid",
                 arguments.source
@@ -118,14 +123,14 @@ fn path(
     continuation: Option<&str>,
     limit: usize,
 ) -> String {
-    let query = form_urlencoded::Serializer::new(String::new())
-        .append_pair("table", &arguments.table)
-        .extend_pairs(arguments.key.iter().map(|key| ("key", key)))
-        .extend_pairs(arguments.since.iter().map(|since| ("since", since)))
-        .extend_pairs(continuation.map(|text| ("continue", text)))
-        .append_pair("limit", &limit.to_string())
-        .finish();
-    format!("/highwater/v1/topics/{}/row-history?{query}", segment(topic))
+    let query = build!(RowHistoryQuery {
+        table: arguments.table.clone(),
+        key: arguments.key.clone(),
+        since: arguments.since.clone(),
+        continuation: continuation.map(str::to_owned),
+        limit: Some(limit)
+    });
+    with_query(&format!("/highwater/v1/topics/{}/row-history", segment(topic)), &query)
 }
 
 /// Returns the command that shows the history of `key` in the same table.
@@ -140,35 +145,34 @@ fn safe_lines(lines: &[String]) -> String {
 }
 
 /// Formats an entry as a heading, its columns and an empty line.
-fn entry_text(entry: &Value, piece: &Value, arguments: &HistoryArguments) -> String {
-    let kind = plain(&entry["kind"]).replace('_', " ");
-    let record = |offset| format!("{}-{}@{offset}", plain(&piece["topic"]), entry["partition"]);
+fn entry_text(entry: &HistoryEntry, topic: &str, arguments: &HistoryArguments) -> String {
+    let record = |offset| format!("{topic}-{}@{offset}", entry.partition);
     let heading = [
-        entry["time"].as_str().map(str::to_owned),
-        Some(kind.to_uppercase()),
-        entry["transaction"].as_str().map(|id| format!("transaction {id}")),
-        entry["offset"].as_str().map(record),
+        entry.time.clone(),
+        Some(entry.kind.as_str().replace('_', " ").to_uppercase()),
+        entry.transaction.as_ref().map(|id| format!("transaction {id}")),
+        entry.offset.as_ref().map(record),
     ];
     let mut lines = vec![heading.into_iter().flatten().collect::<Vec<_>>().join("  ")];
-    lines.extend(entry["note"].as_str().map(|note| format!("  {note}")));
+    lines.extend(entry.note.as_ref().map(|note| format!("  {note}")));
 
-    let columns = items(&entry["columns"]);
-    let has_before = columns.iter().any(|column| column.get("before").is_some());
-    let width = columns.iter().map(|column| plain(&column["name"]).chars().count()).max();
+    let columns = &entry.columns;
+    let has_before = columns.iter().any(|column| column.before.is_some());
+    let width = columns.iter().map(|column| column.name.chars().count()).max();
     for column in columns {
-        let (before, after) = (value_text(column.get("before")), value_text(column.get("after")));
-        let values = match kind.as_str() {
-            "delete" => before,
-            "insert" | "snapshot" if !has_before => after,
+        let (before, after) =
+            (value_text(column.before.as_ref()), value_text(column.after.as_ref()));
+        let values = match entry.kind {
+            EntryKind::Delete => before,
+            EntryKind::Insert | EntryKind::Snapshot if !has_before => after,
             _ => format!("{before} -> {after}"),
         };
-        let cut = if column["truncated"] == true { " (truncated)" } else { "" };
-        let (name, width) = (plain(&column["name"]), width.unwrap_or(0));
+        let cut = if column.truncated { " (truncated)" } else { "" };
+        let (name, width) = (&column.name, width.unwrap_or(0));
         lines.push(format!("  {name:<width$}  {values}{cut}"));
     }
-    for (member, label) in [("old_key", "Earlier changes"), ("new_key", "Later changes")] {
-        let part = |part: &Value| format!("{}={}", plain(&part["column"]), plain(&part["value"]));
-        let key: Vec<_> = items(&entry[member]).iter().map(part).collect();
+    for (key, label) in [(&entry.old_key, "Earlier changes"), (&entry.new_key, "Later changes")] {
+        let key: Vec<_> = key.iter().flatten().map(KeyValue::argument).collect();
         if !key.is_empty() {
             lines.push(format!("  {label}: {}", command(arguments, &key)));
         }

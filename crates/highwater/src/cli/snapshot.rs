@@ -3,7 +3,13 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
+use highwater_api::snapshots::{
+    SnapshotAccepted, SnapshotProgress, SnapshotRequest, SnapshotState, TableSnapshot,
+};
+use highwater_api::{Received, build};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::server::{decode, fetch};
+use highwater_control::text::or_dash;
 use serde_json::{Value, json};
 
 use super::api::{Api, segment};
@@ -38,22 +44,26 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), Comm
     }
     if asked.status || asked.tables.is_empty() {
         let report = report(&api, name, servicenow.as_ref(), &asked.tables).await?;
-        return Ok(output::result(cli.output, &report, &progress_text(&report))?);
+        return Ok(output::result(cli.output, &report.json, &progress_text(&report.body))?);
     }
-    let body = json!({ "tables": asked.tables, "where": asked.condition });
+    let body = build!(SnapshotRequest {
+        tables: asked.tables.clone(),
+        condition: asked.condition.clone()
+    });
     let earlier = match asked.wait {
-        true => report(&api, name, servicenow.as_ref(), &[]).await?,
-        false => Value::Null,
+        true => report(&api, name, servicenow.as_ref(), &[]).await?.body,
+        false => SnapshotProgress::default(),
     };
-    let accepted = match &servicenow {
+    let answer = match &servicenow {
         Some(source) => source.request(asked).await?,
         None if asked.since.is_some() || asked.until.is_some() => {
             return Err(CommandError::usage(
                 "--since and --until apply only to ServiceNow; use --where",
             ));
         }
-        None => api.call(Method::POST, &path(name), Some(&body)).await?,
+        None => api.call(Method::POST, &path(name), Some(&json!(body))).await?,
     };
+    let accepted: SnapshotAccepted = decode(&answer)?;
     if asked.wait {
         let flags = [("since", &asked.since), ("until", &asked.until), ("where", &asked.condition)];
         let flag = |(flag, value): (_, &Option<String>)| {
@@ -63,10 +73,9 @@ pub(crate) async fn run(cli: &Cli, asked: &SnapshotArguments) -> Result<(), Comm
         let request = Request { accepted, earlier, flags, taken: Vec::new() };
         return wait(&api, name, servicenow.as_ref(), request, cli.output).await;
     }
-    let tables: Vec<_> = items(&accepted["tables"]).iter().map(plain).collect();
-    let (tables, id) = (tables.join(", "), plain(&accepted["request"]));
+    let (tables, id) = (accepted.tables.join(", "), accepted.request);
     let text = format!("connector {name}: snapshot of {tables} requested as {id}; {see}");
-    Ok(output::result(cli.output, &accepted, &text)?)
+    Ok(output::result(cli.output, &answer, &text)?)
 }
 
 fn path(connector: &str) -> String {
@@ -79,36 +88,51 @@ async fn report(
     name: &str,
     servicenow: Option<&Source<'_>>,
     named: &[String],
-) -> Result<Value, CommandError> {
+) -> Result<Received<SnapshotProgress>, CommandError> {
     if let Some(source) = servicenow {
-        return source.report(named).await;
+        return decode(&source.report(named).await?);
     }
-    let mut report = api.get(&path(name)).await?;
-    if let Some(tables) = report["tables"].as_array_mut().filter(|_| !named.is_empty()) {
-        let is = |entry: &Value, name: &str| {
-            let (table, name) = (plain(&entry["table"]).to_lowercase(), name.to_lowercase());
-            table == name || table.ends_with(&format!(".{name}"))
-        };
-        tables.retain(|entry| named.iter().any(|name| is(entry, name)));
+    let mut report = fetch(api, &path(name)).await?;
+    let is = |entry: &TableSnapshot, name: &str| {
+        let (table, name) = (entry.table.to_lowercase(), name.to_lowercase());
+        table == name || table.ends_with(&format!(".{name}"))
+    };
+    if !named.is_empty() {
+        let Received::<SnapshotProgress> { body, json, .. } = &mut report;
+        let both = body.tables.drain(..).zip(items(&json["tables"]).to_vec());
+        let (tables, sent): (_, Vec<_>) =
+            both.filter(|(entry, _)| named.iter().any(|name| is(entry, name))).unzip();
+        (body.tables, json["tables"]) = (tables, sent.into());
     }
     Ok(report)
 }
 
-fn progress_text(report: &Value) -> String {
-    let row = |entry: &Value| {
-        ["table", "state", "rows", "request", "reason"].map(|key| plain(&entry[key])).into()
+/// Returns one of a report's entries as the server sent it.
+fn as_sent<'a>(report: &'a Received<SnapshotProgress>, entry: &TableSnapshot) -> Option<&'a Value> {
+    report.json["tables"].get(report.body.tables.iter().position(|own| own == entry)?)
+}
+
+fn progress_text(report: &SnapshotProgress) -> String {
+    let row = |entry: &TableSnapshot| {
+        vec![
+            entry.table.clone(),
+            entry.state.to_string(),
+            or_dash(&entry.rows),
+            or_dash(&entry.request),
+            or_dash(&entry.reason),
+        ]
     };
-    let rows: Vec<Vec<String>> = items(&report["tables"]).iter().map(row).collect();
+    let rows: Vec<Vec<String>> = report.tables.iter().map(row).collect();
     let headings = ["TABLE", "STATE", "ROWS", "REQUEST", "REASON"];
     let mut text = output::table(&headings, &rows, "no snapshots");
-    for id in items(&report["pending_requests"]) {
-        text.push_str(&format!("\nthe task has not picked up request {} yet", plain(id)));
+    for id in &report.pending_requests {
+        text.push_str(&format!("\nthe task has not picked up request {id} yet"));
     }
     text
 }
 
 /// The progress of one snapshot request.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(PartialEq, Debug)]
 enum RequestState {
     /// The task has not started the snapshot request, or has not finished it.
     Running,
@@ -116,47 +140,46 @@ enum RequestState {
     Unreported(String),
     /// The snapshot of every requested table has ended. Contains each table's entry in the progress
     /// report.
-    Ended(Vec<Value>),
+    Ended(Vec<TableSnapshot>),
 }
 
 /// A snapshot request whose completion `--wait` waits for.
 struct Request {
     /// The server's answer to the request.
-    accepted: Value,
+    accepted: SnapshotAccepted,
     /// The snapshot progress report from just before this request was sent.
-    earlier: Value,
+    earlier: SnapshotProgress,
     /// The request's `--since`, `--until` and `--where` flags, for the retry command that an error
     /// suggests.
     flags: String,
     /// The tables whose snapshot job for this request has appeared in a progress report.
-    taken: Vec<Value>,
+    taken: Vec<String>,
 }
 
-fn is_open(entry: &Value) -> bool {
-    entry["state"] == "waiting" || entry["state"] == "reading"
-}
-
-fn entries<'a>(report: &'a Value, table: &'a Value) -> impl Iterator<Item = &'a Value> {
-    items(&report["tables"]).iter().filter(move |entry| entry["table"] == *table)
+fn entries<'a>(
+    report: &'a SnapshotProgress,
+    table: &'a str,
+) -> impl Iterator<Item = &'a TableSnapshot> {
+    report.tables.iter().filter(move |entry| entry.table == *table)
 }
 
 impl Request {
-    fn state(&mut self, report: &Value) -> RequestState {
-        let id = &self.accepted["request"];
-        if items(&report["pending_requests"]).contains(id) {
+    fn state(&mut self, report: &SnapshotProgress) -> RequestState {
+        let id = &self.accepted.request;
+        if report.pending_requests.contains(id) {
             return RequestState::Running;
         }
         let (mut ended, mut unreported, mut is_running) = (Vec::new(), None, false);
-        for table in items(&self.accepted["tables"]) {
-            let own = entries(report, table).find(|entry| entry["request"] == *id);
+        for table in &self.accepted.tables {
+            let own = entries(report, table).find(|entry| entry.request.as_ref() == Some(id));
             if own.is_some() && !self.taken.contains(table) {
                 self.taken.push(table.clone());
             }
             match own.or_else(|| entries(report, table).next()) {
                 // A report shows only a table's first job, so this request's may be waiting after it.
-                Some(entry) if is_open(entry) => is_running = true,
+                Some(entry) if entry.state.is_open() => is_running = true,
                 Some(entry) if self.is_own_or_later(entry) => ended.push(entry.clone()),
-                _ => unreported = Some(plain(table)),
+                _ => unreported = Some(table.clone()),
             }
         }
         match unreported {
@@ -170,12 +193,12 @@ impl Request {
     /// later one.
     ///
     /// A later request counts because its job can replace the job or the entry of this request.
-    fn is_own_or_later(&self, entry: &Value) -> bool {
-        let table = &entry["table"];
-        let may_be_earlier = !items(&self.earlier["pending_requests"]).is_empty()
+    fn is_own_or_later(&self, entry: &TableSnapshot) -> bool {
+        let table = &entry.table;
+        let may_be_earlier = !self.earlier.pending_requests.is_empty()
             || entries(&self.earlier, table)
-                .any(|old| is_open(old) || old["request"] == entry["request"]);
-        self.taken.contains(table) || entry["request"].is_string() && !may_be_earlier
+                .any(|old| old.state.is_open() || old.request == entry.request);
+        self.taken.contains(table) || entry.request.is_some() && !may_be_earlier
     }
 }
 
@@ -191,12 +214,14 @@ async fn wait(
         // The status is read first, so that a snapshot which ends just before a stop counts as done.
         let status = api.get(&format!("/connectors/{}/status", segment(name))).await?;
         let report = report(api, name, servicenow, &[]).await?;
-        let state = request.state(&report);
+        let state = request.state(&report.body);
         if let RequestState::Ended(tables) = state {
             progress.end();
-            let result = json!({ "request": request.accepted["request"], "tables": tables });
-            output::result(format, &result, &progress_text(&result))?;
-            return failure(name, &tables, &request.flags).map_or(Ok(()), Err);
+            let sent: Vec<_> = tables.iter().map(|entry| as_sent(&report, entry)).collect();
+            let result = json!({ "request": request.accepted.request, "tables": sent });
+            let ended = build!(SnapshotProgress { tables });
+            output::result(format, &result, &progress_text(&ended))?;
+            return failure(name, &ended.tables, &request.flags).map_or(Ok(()), Err);
         }
         let parts = [&status["connector"], &status["tasks"][0]].into_iter();
         let states: Vec<_> =
@@ -221,32 +246,32 @@ async fn wait(
                 .kept("the request, which continues when the connector runs")
                 .remedy(format!("highwater connector {command} {}", shell_word(name))));
         }
-        let reading = items(&report["tables"]).iter().find(|entry| entry["state"] == "reading");
+        let reading = report.body.tables.iter().find(|entry| entry.state == SnapshotState::Reading);
         progress.say(&reading.map_or_else(
             || "waiting for the snapshot".to_owned(),
-            |entry| format!("reading {}: {} rows", plain(&entry["table"]), plain(&entry["rows"])),
+            |entry| format!("reading {}: {} rows", entry.table, or_dash(&entry.rows)),
         ));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns the error for the first table that was not completed.
-fn failure(name: &str, tables: &[Value], flags: &str) -> Option<CommandError> {
-    let entry = tables.iter().find(|entry| entry["state"] != "completed")?;
-    let (table, state) = (plain(&entry["table"]), plain(&entry["state"]));
-    let reason = entry["reason"].as_str().map(|reason| format!(": {reason}")).unwrap_or_default();
+fn failure(name: &str, tables: &[TableSnapshot], flags: &str) -> Option<CommandError> {
+    let entry = tables.iter().find(|entry| entry.state != SnapshotState::Completed)?;
+    let (table, state) = (&entry.table, &entry.state);
+    let reason = entry.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     let error = incomplete(format!("the snapshot of {table} ended as {state}{reason}"))
         .kept("the rows that were already delivered")
         .remedy(format!(
             "fix the cause, then repeat the request: highwater snapshot {} {}{flags}",
             shell_word(name),
-            shell_word(&table)
+            shell_word(table)
         ));
     Some(error)
 }
 
 fn dropped(name: &str, table: &str, request: &Request) -> CommandError {
-    let (id, quoted) = (plain(&request.accepted["request"]), shell_word(name));
+    let (id, quoted) = (&request.accepted.request, shell_word(name));
     incomplete(format!(
         "connector {name} reports no snapshot of {table} for request {id}: the task rejected it, or another request replaced it"
     ))
@@ -267,16 +292,17 @@ fn incomplete(what: String) -> CommandError {
 mod tests {
     use super::*;
 
-    fn report(pending: &[&str], tables: &[(&str, &str, &str)]) -> Value {
+    fn report(pending: &[&str], tables: &[(&str, &str, &str)]) -> SnapshotProgress {
         let entry =
             |(table, state, id): &(_, _, _)| json!({"table": table, "state": state, "request": id});
-        json!({"pending_requests": pending, "tables": tables.iter().map(entry).collect::<Value>()})
+        let tables: Value = tables.iter().map(entry).collect();
+        decode(&json!({"pending_requests": pending, "tables": tables})).unwrap()
     }
 
     /// Returns a snapshot request with id 2 for table `a`. `earlier` is the progress report from
     /// before the request.
-    fn request(earlier: Value) -> Request {
-        let accepted = json!({"request": "2", "tables": ["a"]});
+    fn request(earlier: SnapshotProgress) -> Request {
+        let accepted = decode(&json!({"request": "2", "tables": ["a"]})).unwrap();
         Request { accepted, earlier, flags: String::new(), taken: Vec::new() }
     }
 
@@ -302,7 +328,8 @@ mod tests {
         for earlier in [now.clone(), report(&["1"], &[]), report(&[], &[("a", "reading", "0")])] {
             assert_eq!(request(earlier).state(&now), unreported);
         }
-        let first_snapshot = json!({"tables": [{"table": "a", "state": "completed"}]});
+        let mut first_snapshot = now;
+        first_snapshot.tables[0].request = None;
         assert_eq!(request(report(&[], &[])).state(&first_snapshot), unreported);
     }
 

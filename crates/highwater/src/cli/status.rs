@@ -3,15 +3,22 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use highwater_api::Received;
+use highwater_api::overview::{
+    Condition, ConnectorOverview, Hold, LogOverview, Origin, PipelineOverview, ServerOverview, Step,
+};
+use highwater_api::problem::ErrorObject;
+use highwater_api::streams::{ClientLag, StreamStatus};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::text::printable;
+use highwater_control::server::fetch;
+use highwater_control::text::{or_dash, safe};
 use highwater_control::units;
 use serde_json::Value;
 
 use super::api::Api;
 use super::args::Cli;
 use super::connector::status::{dead_letter_summary, stale_summary};
-use crate::output::{self, Output, items, plain};
+use crate::output::{self, Output};
 
 const PATH: &str = "/highwater/v1/overview";
 
@@ -29,12 +36,12 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 
 pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
-    let overview = api.get(PATH).await?;
+    let overview: Received<ServerOverview> = fetch(&api, PATH).await?;
     if watch {
         return follow(&api, cli.output, overview).await;
     }
-    output::result(cli.output, &overview, &text(&api.url, &overview))?;
-    if overview["blocked"] != true {
+    output::result(cli.output, &overview.json, &text(&api.url, &overview.body))?;
+    if !overview.body.blocked {
         return Ok(());
     }
     Err(CommandError::new(Exit::Failed, "STATUS_BLOCKED", "something has failed or is blocked")
@@ -43,11 +50,15 @@ pub(crate) async fn run(cli: &Cli, watch: bool) -> Result<(), CommandError> {
 
 /// Prints the overview repeatedly until the user interrupts the command. Continues across a restart
 /// of the server.
-async fn follow(api: &Api, format: Output, first: Value) -> Result<(), CommandError> {
-    let mut answer: Result<Value, CommandError> = Ok(first);
+async fn follow(
+    api: &Api,
+    format: Output,
+    first: Received<ServerOverview>,
+) -> Result<(), CommandError> {
+    let mut answer: Result<_, CommandError> = Ok(first);
     loop {
         let (document, screen) = match answer {
-            Ok(overview) => (overview.to_string(), text(&api.url, &overview)),
+            Ok(overview) => (overview.json.to_string(), text(&api.url, &overview.body)),
             Err(error) if error.exit == Exit::Denied => return Err(error),
             Err(error) => (serde_json::json!({ "error": error }).to_string(), error.text()),
         };
@@ -59,35 +70,26 @@ async fn follow(api: &Api, format: Output, first: Value) -> Result<(), CommandEr
             Output::Text => output::line(&format!("{screen}\n"))?,
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
-        answer = api.get(PATH).await;
+        answer = fetch(api, PATH).await;
     }
 }
 
-fn text(url: &str, overview: &Value) -> String {
-    let (connectors, streams) = (items(&overview["connectors"]), items(&overview["streams"]));
-    let counts = overview["counts"].as_object().into_iter().flatten();
-    let counts: Vec<_> = counts.map(|(state, count)| format!("{count} {state}")).collect();
+fn text(url: &str, overview: &ServerOverview) -> String {
+    let ServerOverview { at, version, counts, connectors, streams, pipelines, .. } = overview;
+    let log = overview.log.clone().unwrap_or_default();
+    let counts: Vec<_> = counts.iter().map(|(state, count)| format!("{count} {state}")).collect();
     let facts = [
-        (
-            "server",
-            format!(
-                "{url}, version {}, at {}",
-                plain(&overview["version"]),
-                plain(&overview["at"])
-            ),
-        ),
+        ("server", format!("{url}, version {version}, at {at}")),
         ("connectors", if counts.is_empty() { "none".to_owned() } else { counts.join(", ") }),
-        ("disk", disk(&overview["log"])),
+        ("disk", disk(&log)),
     ];
     let mut sections = vec![output::facts(&facts)];
-    let named = |kind: &str, it: &Value| problem(&format!("{kind} {}", safe(&it["name"])), it);
-    sections.extend(problem("log", &overview["log"]));
-    sections.extend(connectors.iter().filter_map(|it| named("connector", it)));
-    sections.extend(streams.iter().filter_map(|it| named("stream", it)));
+    sections.extend(section("log", &error_lines(&log.error.flatten(), None, &log.since.flatten())));
+    sections.extend(connectors.iter().filter_map(connector_problems));
+    sections.extend(streams.iter().filter_map(stream_problems));
     // A source that nothing reads has its row among the connectors.
-    let pipelines = items(&overview["pipelines"]).iter();
     let rows: Vec<_> =
-        pipelines.filter(|it| !items(&it["readers"]).is_empty()).map(pipeline_row).collect();
+        pipelines.iter().filter(|it| !it.readers.is_empty()).map(pipeline_row).collect();
     if !rows.is_empty() {
         sections.push(output::columns(&["PIPELINE", "SOURCE", "TOPICS", "READERS"], &rows));
     }
@@ -101,118 +103,119 @@ fn text(url: &str, overview: &Value) -> String {
     sections.join("\n\n")
 }
 
-/// Returns a value on one line, with control characters escaped.
-pub(super) fn safe(value: &Value) -> String {
-    printable(plain(value).as_bytes())
+fn size(bytes: Option<&str>) -> Option<String> {
+    bytes?.parse().ok().map(units::bytes)
 }
 
-fn amount(value: &Value, unit: fn(f64) -> String) -> Option<String> {
-    plain(value).parse().ok().map(unit)
-}
-
-fn disk(log: &Value) -> String {
-    let size = |key: &str| amount(&log[key], units::bytes);
-    let Some(used) = size("bytes") else {
-        return format!(
-            "the log is in Kafka at {}; highwater doctor checks its disks",
-            safe(&log["bootstrap"])
-        );
+fn disk(log: &LogOverview) -> String {
+    let Some(used) = size(log.bytes.as_deref()) else {
+        let address = safe(or_dash(&log.bootstrap));
+        return format!("the log is in Kafka at {address}; highwater doctor checks its disks");
     };
-    let limit = size("limit_bytes").map(|limit| format!(" of {limit}")).unwrap_or_default();
-    let volume = size("volume_free_bytes").zip(size("volume_bytes"));
+    let known = |bytes: &Option<Option<String>>| size(bytes.as_ref()?.as_deref());
+    let limit = known(&log.limit_bytes).map(|limit| format!(" of {limit}")).unwrap_or_default();
+    let volume = known(&log.volume_free_bytes).zip(known(&log.volume_bytes));
     let volume = volume.map(|(free, all)| format!("; its volume has {free} of {all} free"));
     format!("the log uses {used}{limit}{}", volume.unwrap_or_default())
 }
 
 /// Formats the problems of a connector, a stream or the log. Returns `None` if there are none.
-///
-/// Problems are errors, warnings, stale tables, dead letters, and too much log retained in the
-/// source database.
-fn problem(subject: &str, part: &Value) -> Option<String> {
-    let (error, hold) = (&part["error"], &part["hold"]);
-    let mut lines = Vec::new();
-    if error.is_object() {
-        lines.push(("error", format!("{}: {}", safe(&error["code"]), safe(&error["what"]))));
-        // This error names only the symptom.
-        let is_still = error["code"] == "TASK_STANDS_STILL";
-        lines.extend(is_still.then(|| ("doing", safe(&part["sentence"]))));
-        let since = plain(&part["since"]).parse::<jiff::Timestamp>().ok();
-        lines.extend(since.map(|since| ("since", format!("{since:.0}"))));
-        lines.push(("kept", safe(&error["kept"])));
-        lines.extend(output::remedy_lines(&safe(&error["do"])));
-    }
-    if hold["pressing"] == true {
-        lines.push(("holds", safe(&hold["says"])));
-        lines.extend(error.is_null().then(|| ("do", safe(&hold["do"]))));
-    }
-    lines.extend(stale_summary(items(&part["stale_tables"])).map(|tables| ("stale", tables)));
-    lines.extend(
-        dead_letter_summary(&part["name"], &part["dead_letters"])
-            .map(|text| ("dead letters", text)),
-    );
-    lines.extend(items(&part["warnings"]).iter().map(|warning| ("warning", safe(warning))));
+fn section(subject: &str, lines: &[(&str, String)]) -> Option<String> {
     (!lines.is_empty())
-        .then(|| format!("{subject}\n  {}", output::facts(&lines).replace('\n', "\n  ")))
+        .then(|| format!("{}\n  {}", safe(subject), output::facts(lines).replace('\n', "\n  ")))
 }
 
-fn pipeline_row(pipeline: &Value) -> Vec<String> {
-    let name = |name: &Value| output::cut(safe(name), NAME_WIDTH);
-    let step = |step: &Value| match step["condition"] == "running" {
-        true => name(&step["name"]),
-        false => {
-            let reason = step.get("defect").unwrap_or(&step["state"]);
-            format!("{} ({})", name(&step["name"]), safe(reason))
+fn error_lines(
+    error: &Option<ErrorObject>,
+    activity: Option<&str>,
+    since: &Option<String>,
+) -> Vec<(&'static str, String)> {
+    let Some(error) = error.as_ref().map(ErrorObject::details) else { return Vec::new() };
+    let mut lines = vec![("error", safe(format!("{}: {}", error.code, error.what)))];
+    // This error names only the symptom.
+    let activity = activity.filter(|_| error.code == "TASK_STANDS_STILL");
+    lines.extend(activity.map(|activity| ("doing", safe(activity))));
+    let since = since.as_ref().and_then(|since| since.parse::<jiff::Timestamp>().ok());
+    lines.extend(since.map(|since| ("since", format!("{since:.0}"))));
+    lines.push(("kept", safe(or_dash(&error.kept))));
+    lines.extend(output::remedy_lines(&safe(or_dash(&error.remedy))));
+    lines
+}
+
+fn connector_problems(connector: &ConnectorOverview) -> Option<String> {
+    let ConnectorOverview { name, error, sentence, since, .. } = connector;
+    let mut lines = error_lines(error, Some(sentence), since);
+    let hold = connector.hold.as_ref().map(Hold::details).unwrap_or_default();
+    if hold.pressing == Some(true) {
+        lines.push(("holds", safe(or_dash(&hold.says))));
+        lines.extend(error.is_none().then(|| ("do", safe(or_dash(&hold.remedy)))));
+    }
+    let stale = connector.stale_tables.iter().flatten().map(|stale| stale.table.clone());
+    lines.extend(stale_summary(stale).map(|tables| ("stale", tables)));
+    let letters = dead_letter_summary(name, connector.dead_letters.as_deref());
+    lines.extend(letters.map(|text| ("dead letters", text)));
+    lines.extend(connector.warnings.iter().map(|warning| ("warning", safe(warning))));
+    section(&format!("connector {name}"), &lines)
+}
+
+fn stream_problems(stream: &StreamStatus) -> Option<String> {
+    let mut lines = error_lines(&stream.error, None, &None);
+    lines.extend(stream.warnings.iter().flatten().map(|warning| ("warning", safe(warning))));
+    section(&format!("stream {}", stream.name), &lines)
+}
+
+fn pipeline_row(pipeline: &PipelineOverview) -> Vec<String> {
+    let name = |name: &String| output::cut(safe(name), NAME_WIDTH);
+    let step = |step: &Step| match step.condition {
+        Condition::Running => name(&step.name),
+        _ => {
+            format!("{} ({})", name(&step.name), safe(step.defect.as_ref().unwrap_or(&step.state)))
         }
     };
-    let sources = match pipeline["origin"].as_str() {
-        Some("source") => cell(&pipeline["sources"], step),
-        _ => format!("({})", safe(&pipeline["origin"])),
+    let sources = match &pipeline.origin {
+        Origin::Source => cell(&pipeline.sources, step),
+        origin => format!("({})", safe(origin)),
     };
-    let readers = cell(&pipeline["readers"], |it| format!("{} {}", safe(&it["kind"]), step(it)));
-    vec![safe(&pipeline["condition"]), sources, cell(&pipeline["topics"], name), readers]
+    let readers = cell(&pipeline.readers, |it| format!("{} {}", safe(&it.kind), step(it)));
+    vec![safe(&pipeline.condition), sources, cell(&pipeline.topics, name), readers]
 }
 
 /// Formats the first items of a list, followed by a count of the remaining ones.
-fn cell(list: &Value, format: impl Fn(&Value) -> String) -> String {
-    let named: Vec<_> = items(list).iter().take(NAMES_IN_CELL).map(format).collect();
-    match items(list).len() - named.len() {
+fn cell<T>(list: &[T], format: impl Fn(&T) -> String) -> String {
+    let named: Vec<_> = list.iter().take(NAMES_IN_CELL).map(format).collect();
+    match list.len() - named.len() {
         _ if named.is_empty() => "-".to_owned(),
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
     }
 }
 
-fn connector_row(connector: &Value) -> Vec<String> {
+fn connector_row(connector: &ConnectorOverview) -> Vec<String> {
     let records =
-        connector["lag_records"].as_str().map(|it| format!("{} records", units::grouped(it)));
-    let code = connector["error"]["code"].as_str();
+        connector.lag_records.as_deref().map(|it| format!("{} records", units::grouped(it)));
+    let code = connector.error.as_ref().map(|error| error.details().code);
+    let hold = connector.hold.as_ref().map(Hold::details).unwrap_or_default();
     let cells = [
-        Some(output::cut(safe(&connector["name"]), NAME_WIDTH)),
-        Some(safe(&connector["state"])),
-        amount(&connector["rate"], units::rate),
-        amount(&connector["lag_seconds"], units::duration),
-        amount(&connector["lag_bytes"], units::bytes).or(records),
-        amount(&connector["hold"]["facts"]["held_bytes"], units::bytes),
-        Some(
-            code.map_or_else(|| safe(&connector["sentence"]), |code| format!("{code}, see above")),
-        ),
+        Some(output::cut(safe(&connector.name), NAME_WIDTH)),
+        Some(safe(&connector.state)),
+        connector.rate.map(units::rate),
+        connector.lag_seconds.map(units::duration),
+        size(connector.lag_bytes.as_deref()).or(records),
+        size(hold.facts.get("held_bytes").and_then(Value::as_str)),
+        Some(code.map_or_else(|| safe(&connector.sentence), |code| format!("{code}, see above"))),
     ];
     cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
 }
 
-fn stream_row(stream: &Value) -> Vec<String> {
-    let client = |client: &Value| {
-        let name = if client["consumer"].is_string() {
-            safe(&client["consumer"])
-        } else {
-            "unnamed".into()
-        };
-        format!("{name} (lag {})", client["lag"].as_str().map_or("unknown".into(), units::grouped))
+fn stream_row(stream: &StreamStatus) -> Vec<String> {
+    let client = |client: &ClientLag| {
+        let name = safe(client.consumer.as_deref().unwrap_or("unnamed"));
+        format!("{name} (lag {})", client.lag.as_deref().map_or("unknown".into(), units::grouped))
     };
-    let clients: Vec<_> = items(&stream["slowest_clients"]).iter().map(client).collect();
-    let mut activity = safe(&stream["activity"]);
+    let clients: Vec<_> = stream.slowest_clients.iter().flatten().map(client).collect();
+    let mut activity = safe(&stream.activity);
     if !clients.is_empty() {
         activity = format!("{activity}: {}", clients.join(", "));
     }
-    vec![safe(&stream["name"]), safe(&stream["topic"]), activity]
+    vec![safe(&stream.name), safe(or_dash(&stream.topic)), activity]
 }

@@ -1,45 +1,56 @@
 //! `highwater webhook`: tests an HTTP sink's receiver, and shows the sink's latest requests.
 
+use highwater_api::Received;
+use highwater_api::delivery::{Attempt, Attempts};
 use highwater_control::error::CommandError;
-use highwater_control::server::own_path;
+use highwater_control::server::{decode, fetch, own_path};
+use highwater_control::text::{or_dash, safe};
 use highwater_pipeline::capture::{test_failure, test_webhook};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::api::{Api, segment};
 use super::args::Cli;
 use super::args::delivery::{WebhookCommand, WebhookName};
-use super::status::safe;
-use crate::output::{self, items, plain};
+
+use crate::output::{self, items};
 
 pub(crate) async fn run(cli: &Cli, command: &WebhookCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     match command {
         WebhookCommand::Test(WebhookName { connector }) => {
             let attempt = test_webhook(&api, connector).await?;
-            output::result(cli.output, &attempt, &table(std::slice::from_ref(&attempt)))?;
+            output::result(cli.output, &attempt, &table(&[decode(&attempt)?]))?;
             test_failure(&attempt).map_or(Ok(()), Err)
         }
         WebhookCommand::Attempts(WebhookName { connector }) => {
             let status = api.get(&format!("/connectors/{}/status", segment(connector))).await?;
             let mut attempts = Vec::new();
             for task in items(&status["tasks"]) {
-                let answer = api
-                    .get(&own_path(connector, &format!("/tasks/{}/attempts", task["id"])))
-                    .await?;
-                attempts.extend_from_slice(items(&answer["attempts"]));
+                let path = own_path(connector, &format!("/tasks/{}/attempts", task["id"]));
+                let answer: Received<Attempts> = fetch(&api, &path).await?;
+                let sent = items(&answer.json["attempts"]).iter().cloned();
+                attempts.extend(answer.body.attempts.into_iter().zip(sent));
             }
-            attempts.sort_by_key(|attempt| std::cmp::Reverse(plain(&attempt["at"])));
-            Ok(output::result(cli.output, &json!({ "attempts": attempts }), &table(&attempts))?)
+            attempts.sort_by(|(one, _), (other, _)| other.at.cmp(&one.at));
+            let (attempts, sent): (Vec<_>, Vec<_>) = attempts.into_iter().unzip();
+            Ok(output::result(cli.output, &json!({ "attempts": sent }), &table(&attempts))?)
         }
     }
 }
 
-fn table(attempts: &[Value]) -> String {
-    let row = |attempt: &Value| {
-        let detail = if attempt["status"].is_null() { "error" } else { "response" };
-        ["at", "id", "method", "records", "status", "duration_ms", detail]
-            .map(|name| safe(&attempt[name]))
-            .into()
+fn table(attempts: &[Attempt]) -> String {
+    let row = |attempt: &Attempt| {
+        vec![
+            safe(&attempt.at),
+            safe(&attempt.id),
+            safe(&attempt.method),
+            attempt.records.to_string(),
+            or_dash(&attempt.status),
+            attempt.duration_ms.to_string(),
+            attempt
+                .status
+                .map_or_else(|| safe(or_dash(&attempt.error)), |_| safe(&attempt.response)),
+        ]
     };
     let headings = ["TIME", "ID", "METHOD", "RECORDS", "STATUS", "MS", "RESPONSE"];
     output::table(

@@ -7,3 +7,4 @@ mod page_commands;
 mod reference;
 mod reference_commands;
 mod reference_example;
+mod routes_reference;

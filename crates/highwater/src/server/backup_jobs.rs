@@ -15,11 +15,15 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use highwater_api::backup::{
+    BackupRequest, BackupResult, CopyJob, JobState, RestoreRequest, RestoreResult,
+};
+use highwater_api::build;
+use highwater_api::problem::ErrorObject;
 use highwater_control::cluster::time_text;
 use highwater_control::error::{CommandError, Exit};
 use highwater_log::{BackupSummary, CopyError, CopyProgress, Log, LogError, Restored};
 use highwater_reports::response::http_error;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -51,23 +55,6 @@ struct Job {
 
 /// A job's result, set when the job ends.
 type Ended = OnceLock<Result<Value, CopyError>>;
-
-/// The body of `POST /highwater/v1/backup`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Backup {
-    dir: PathBuf,
-}
-
-/// The body of `POST /highwater/v1/restore`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Restore {
-    dir: PathBuf,
-    topic: String,
-    #[serde(default, rename = "as")]
-    name: Option<String>,
-}
 
 impl BackupJobs {
     pub(crate) fn new(log: Log, backups: Option<PathBuf>, archive: Option<PathBuf>) -> Arc<Self> {
@@ -125,7 +112,7 @@ impl BackupJobs {
         let job = Job { dir, progress: Arc::default(), ended: Arc::default() };
         *slot(&mut jobs) = Some(job.clone());
         drop(jobs);
-        let (log, answer) = (self.log.clone(), (StatusCode::ACCEPTED, Json(job.json())));
+        let (log, answer) = (self.log.clone(), (StatusCode::ACCEPTED, Json(job.report())));
         tokio::task::spawn_blocking(move || {
             let ended = work(&log, &job.dir, &job.progress);
             if let Err(error) = &ended {
@@ -139,20 +126,20 @@ impl BackupJobs {
 }
 
 impl Job {
-    fn json(&self) -> Value {
-        let mut document = json!({
-            "dir": self.dir,
-            "bytes_done": self.progress.done().to_string(),
-            "bytes_total": self.progress.total().to_string(),
-        });
-        let (state, key, value) = match self.ended.get() {
-            None => ("running", "result", Value::Null),
-            Some(Ok(result)) => ("done", "result", result.clone()),
-            Some(Err(error)) => ("failed", "error", json!(failed(error))),
+    fn report(&self) -> CopyJob<Value> {
+        let (state, result, error) = match self.ended.get() {
+            None => (JobState::Running, Some(None), None),
+            Some(Ok(result)) => (JobState::Done, Some(Some(result.clone())), None),
+            Some(Err(error)) => (JobState::Failed, None, Some(ErrorObject::of(failed(error)))),
         };
-        document["state"] = json!(state);
-        document[key] = value;
-        document
+        build!(CopyJob {
+            dir: Some(self.dir.clone()),
+            bytes_done: Some(self.progress.done().to_string()),
+            bytes_total: Some(self.progress.total().to_string()),
+            state,
+            result,
+            error
+        })
     }
 }
 
@@ -176,25 +163,29 @@ fn is_here(peer: IpAddr) -> bool {
     peer.to_canonical().is_loopback()
 }
 
-async fn backup(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<Backup>) -> Response {
+async fn backup(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<BackupRequest>) -> Response {
     match jobs.resolve(&asked.dir, &[jobs.backups.as_ref()]) {
         Err(response) => *response,
         Ok(dir) => {
             let work = |log: &Log, dir: &Path, progress: &CopyProgress| {
-                log.backup(dir, progress).map(|done| backed_up(dir, &done))
+                log.backup(dir, progress).map(|done| json!(backed_up(dir, &done)))
             };
             jobs.begin(dir, |jobs| &mut jobs.backup, work).await
         }
     }
 }
 
-async fn restore(State(jobs): State<Arc<BackupJobs>>, Json(asked): Json<Restore>) -> Response {
+async fn restore(
+    State(jobs): State<Arc<BackupJobs>>,
+    Json(asked): Json<RestoreRequest>,
+) -> Response {
     match jobs.resolve(&asked.dir, &[jobs.backups.as_ref(), jobs.archive.as_ref()]) {
         Err(response) => *response,
         Ok(dir) => {
             let work = move |log: &Log, dir: &Path, progress: &CopyProgress| {
                 let name = asked.name.as_deref();
-                log.restore_topic(dir, &asked.topic, name, progress).map(|done| restored(&done))
+                log.restore_topic(dir, &asked.topic, name, progress)
+                    .map(|done| json!(restored(&done)))
             };
             jobs.begin(dir, |jobs| &mut jobs.restore, work).await
         }
@@ -210,30 +201,27 @@ async fn last_restore(State(jobs): State<Arc<BackupJobs>>) -> Response {
 }
 
 fn last(job: Option<&Job>) -> Response {
-    match job {
-        Some(job) => Json(job.json()).into_response(),
-        None => Json(json!({ "state": "none" })).into_response(),
-    }
+    Json(job.map_or_else(|| build!(CopyJob { state: JobState::None }), Job::report)).into_response()
 }
 
-/// Formats the result of a backup as JSON.
-pub(crate) fn backed_up(dir: &Path, done: &BackupSummary) -> Value {
-    json!({
-        "dir": dir,
-        "topics": done.topics,
-        "partitions": done.partitions,
-        "bytes": done.bytes.to_string(),
-        "bytes_copied": done.copied.to_string(),
-        "made_at": time_text(done.made_at_ms),
+/// Describes a finished backup.
+pub(crate) fn backed_up(dir: &Path, done: &BackupSummary) -> BackupResult {
+    build!(BackupResult {
+        dir: dir.to_owned(),
+        topics: done.topics,
+        partitions: done.partitions,
+        bytes: done.bytes.to_string(),
+        bytes_copied: done.copied.to_string(),
+        made_at: time_text(done.made_at_ms),
     })
 }
 
-/// Formats the result of a restore as JSON.
-pub(crate) fn restored(done: &Restored) -> Value {
-    json!({
-        "topics": done.topics,
-        "bytes": done.bytes.to_string(),
-        "new_id": done.new_id.map(|id| id.to_string()),
+/// Describes a finished restore.
+pub(crate) fn restored(done: &Restored) -> RestoreResult {
+    build!(RestoreResult {
+        topics: done.topics.clone(),
+        bytes: done.bytes.to_string(),
+        new_id: done.new_id.map(|id| id.to_string()),
     })
 }
 

@@ -24,6 +24,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_access::{Principal, Session};
+use highwater_api::build;
+use highwater_api::health::KafkaAddress;
+use highwater_api::openapi::AllRoutes;
 use highwater_control::cluster;
 use highwater_control::error::{CommandError, Exit, blocking};
 use highwater_kafka::{Bootstrap, KafkaError};
@@ -229,6 +232,7 @@ impl Server {
         let ours = ours.merge(doctor.router()).merge(kafka_route(settings, embedded.as_ref()));
         let ours = ours.merge(operations.router());
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
+        let connect = connect.layer(axum::Extension(AllRoutes::default()));
         gate.open(ours.merge(reports).merge(streams.router()).merge(connect));
         Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })
     }
@@ -287,7 +291,7 @@ fn kafka_route(settings: &Settings, embedded: Option<&EmbeddedLog>) -> axum::Rou
         });
     let cluster = settings.apache.as_ref().map(ToString::to_string);
     let bootstrap = cluster.or(advertised).or(embedded.map(|log| log.address().to_string()));
-    let answer = axum::Json(serde_json::json!({ "bootstrap": bootstrap }));
+    let answer = axum::Json(build!(KafkaAddress { bootstrap }));
     axum::Router::new().route("/highwater/v1/kafka", axum::routing::get(async move || answer))
 }
 

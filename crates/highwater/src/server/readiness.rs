@@ -5,9 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use highwater_api::build;
+use highwater_api::health::{ComponentReadiness, NotReady, Ready};
 use highwater_log::Opening;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::sync::watch;
 
 /// The lifecycle phases of a server, in order.
@@ -69,15 +70,14 @@ impl Readiness {
             Phase::Stopping => "the server is stopping".to_owned(),
             phase => {
                 let waiting = self.parts().into_iter().find(|part| !part.ready);
-                let (name, what) =
-                    waiting.map_or(("", String::new()), |part| (part.name, part.what));
+                let ComponentReadiness { part: name, what, .. } = waiting.unwrap_or_default();
                 debug_assert!(phase < Phase::Ready);
                 format!("the server is starting: {name}: {what}")
             }
         }
     }
 
-    fn parts(&self) -> [Part; 4] {
+    fn parts(&self) -> [ComponentReadiness; 4] {
         match &*self.cluster.lock() {
             Some(why) => parts(self.phase(), "stored in Apache Kafka", why, "reachable"),
             None => {
@@ -91,9 +91,12 @@ impl Readiness {
     /// Answers `GET /highwater/v1/health/ready`.
     pub(crate) fn answer(&self) -> Response {
         if self.phase() == Phase::Ready {
-            let parts: Vec<Value> = self.parts().iter().map(Part::to_json).collect();
-            return Json(json!({ "ready": true, "what": self.what(), "parts": parts }))
-                .into_response();
+            return Json(build!(Ready {
+                ready: true,
+                what: self.what(),
+                parts: self.parts().into()
+            }))
+            .into_response();
         }
         self.refusal()
     }
@@ -107,34 +110,19 @@ impl Readiness {
         } else {
             ("starting", "SERVER_STARTING", "retry in a few seconds")
         };
-        let parts: Vec<Value> = self.parts().iter().map(Part::to_json).collect();
-        let body = json!({
-            "status": status,
-            "error_code": StatusCode::SERVICE_UNAVAILABLE.as_u16(),
-            "message": self.what(),
-            "code": code,
-            "what": self.what(),
-            "kept": "everything in the log and all stored offsets",
-            "do": remedy,
-            "ready": false,
-            "parts": parts,
+        let body = build!(NotReady {
+            status: status.to_owned(),
+            error_code: StatusCode::SERVICE_UNAVAILABLE.as_u16(),
+            message: self.what(),
+            code: code.to_owned(),
+            what: self.what(),
+            kept: "everything in the log and all stored offsets".to_owned(),
+            remedy: remedy.to_owned(),
+            ready: false,
+            parts: self.parts().into(),
         });
         let retry = [(header::RETRY_AFTER, HeaderValue::from_static("2"))];
         (StatusCode::SERVICE_UNAVAILABLE, retry, Json(body)).into_response()
-    }
-}
-
-/// The readiness of one server component.
-#[derive(PartialEq, Eq, Debug)]
-struct Part {
-    name: &'static str,
-    ready: bool,
-    what: String,
-}
-
-impl Part {
-    fn to_json(&self) -> Value {
-        json!({ "part": self.name, "ready": self.ready, "what": self.what })
     }
 }
 
@@ -148,15 +136,19 @@ fn log_text(phase: Phase, opened: usize, partitions: usize) -> String {
 }
 
 /// Returns the readiness of all components, in startup order.
-fn parts(phase: Phase, log: &str, reaching: &str, reached: &str) -> [Part; 4] {
-    let part = |name, own: Phase, waits: &str, at_it: &str, done: &str| {
+fn parts(phase: Phase, log: &str, reaching: &str, reached: &str) -> [ComponentReadiness; 4] {
+    let part = |name: &str, own: Phase, waits: &str, at_it: &str, done: &str| {
         let what = match phase {
             Phase::Stopping => "stopping",
             phase if phase < own => waits,
             phase if phase == own => at_it,
             _ => done,
         };
-        Part { name, ready: phase > own && phase != Phase::Stopping, what: what.to_owned() }
+        build!(ComponentReadiness {
+            part: name.to_owned(),
+            ready: phase > own && phase != Phase::Stopping,
+            what: what.to_owned()
+        })
     };
     [
         part("log", Phase::Log, "", log, log),

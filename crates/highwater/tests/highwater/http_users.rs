@@ -29,7 +29,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("get", "/highwater/v1/restore", "view"),
     ("post", "/highwater/v1/restore", "admin"),
     ("get", "/highwater/v1/streams", "view"),
-    ("get", "/highwater/v1/streams/-", "view"),
+    ("get", "/highwater/v1/streams/{stream}", "view"),
     ("get", "/services/v2/stream", "view"),
     ("get", "/services/v2/stream/-", "operate"),
     ("delete", "/services/v2/stream/-", "admin"),
@@ -74,8 +74,33 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/connectors/{connector}/offsets/plan", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/offsets/apply", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/config/plan", "admin"),
+    ("get", "/highwater/v1/kafka", "view"),
+    ("get", "/highwater/v1/overview", "view"),
+    ("get", "/highwater/v1/overview/granted", "view"),
+    ("get", "/highwater/v1/topics", "view"),
+    ("get", "/highwater/v1/connectors/{connector}/overview", "view"),
+    ("get", "/highwater/v1/connectors/{connector}/tables", "view"),
+    ("get", "/highwater/v1/connectors/{connector}/target", "view"),
+    ("get", "/highwater/v1/streams/{stream}/retention", "view"),
+    ("get", "/highwater/v1/topics/{topic}/records", "admin"),
+    ("get", "/highwater/v1/topics/{topic}/tables", "admin"),
+    ("get", "/highwater/v1/topics/{topic}/row-history", "admin"),
+    ("post", "/highwater/v1/topics/{topic}/stream-preview", "admin"),
+    ("post", "/highwater/v1/pipelines", "admin"),
+    ("post", "/highwater/v1/pipelines/check", "admin"),
+    ("post", "/highwater/v1/pipelines/source", "admin"),
+    ("get", "/highwater/v1/connectors/{connector}/verify", "admin"),
+    ("post", "/highwater/v1/connectors/{connector}/verify", "admin"),
+    ("delete", "/highwater/v1/connectors/{connector}/verify", "admin"),
     ("get", "/nothing/at/all", "view"),
     ("post", "/nothing/at/all", "admin"),
+];
+
+/// The routes that need no role. The probes need no login, and a ticket needs a grant on its stream.
+const WITHOUT_ROLE: [(&str, &str); 3] = [
+    ("get", "/highwater/v1/health/live"),
+    ("get", "/highwater/v1/health/ready"),
+    ("post", "/highwater/v1/ticket"),
 ];
 
 /// A server with TLS and one user per role. Each user is named after its role and has a token.
@@ -205,8 +230,9 @@ async fn every_route_requires_its_listed_role() {
             methods.as_object().unwrap().keys().map(|method| (method.clone(), path.clone()))
         })
         .collect();
+    let known = TABLE.iter().map(|(method, path, _)| (*method, *path)).chain(WITHOUT_ROLE);
     let known: BTreeSet<_> =
-        TABLE.iter().map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned())).collect();
+        known.map(|(method, path)| (method.to_owned(), path.to_owned())).collect();
     let missing: Vec<_> = served.difference(&known).collect();
     assert!(missing.is_empty() && !served.is_empty(), "routes without a rule: {missing:?}");
     let changing = TABLE.iter().filter(|(method, ..)| *method != "get");
@@ -231,6 +257,20 @@ async fn every_route_requires_its_listed_role() {
     }
 }
 
+#[tokio::test]
+async fn openapi_document_has_exactly_the_served_methods() {
+    let guarded = Guarded::start();
+    let admin = format!("Bearer {}", guarded.token("admin"));
+    let document = body(&guarded.ask("get", "/openapi.json", Some(&admin)).await.1);
+    for path in highwater_api::routes::ROUTES.iter().map(|route| route.path()) {
+        for method in ["get", "post", "put", "patch", "delete"] {
+            let (status, answer) = guarded.ask(method, &filled(&path), Some(&admin)).await;
+            let is_described = document["paths"][&path].get(method).is_some();
+            assert_eq!(status != 405, is_described, "{method} {path}: {answer}");
+        }
+    }
+}
+
 fn body(answer: &str) -> Value {
     let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}"))
@@ -241,6 +281,7 @@ fn real(path: &str) -> String {
     path.replace("{plugin}", "FileStreamSource")
         .replace("{logger}", "highwater_worker")
         .replace("{connector}", "-")
+        .replace("{topic}", "t")
         .replace("{task}", "0")
 }
 

@@ -4,6 +4,7 @@ mod webhook;
 
 pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
 
+use highwater_api::health::KafkaAddress;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::UrlForm;
 use highwater_control::connector::PASSWORD;
@@ -13,8 +14,8 @@ use highwater_control::host::Permission;
 use highwater_control::kind::Kinds;
 use highwater_control::operator::Operator;
 use highwater_control::remedy::RENAME;
-use highwater_control::server::{Server, existing, path, stream_path, url_flag};
-use highwater_control::text::{facts, plain, segment};
+use highwater_control::server::{Server, existing, fetch, path, stream_path, url_flag};
+use highwater_control::text::{facts, or_dash, plain, segment};
 use highwater_http_sink::AllowedUrls;
 use http::Method;
 use serde_json::{Value, json};
@@ -216,12 +217,12 @@ async fn summary(
     ending: &str,
 ) -> String {
     let value = |common| plain(&config[form.key(common)]);
-    let kafka = api.get("/highwater/v1/kafka").await.unwrap_or_default();
+    let kafka: KafkaAddress = fetch(api, "/highwater/v1/kafka").await.unwrap_or_default();
     let at = url_flag(api);
     let release = if form.needs_release() { " --drop-slot" } else { "" };
     let mut lines = vec![
         ("WebSocket", format!("{}{}", api.url().replacen("http", "ws", 1), stream_path(name))),
-        ("Kafka", format!("{}, topic {}", plain(&kafka["bootstrap"]), value(TRAIL))),
+        ("Kafka", format!("{}, topic {}", or_dash(&kafka.bootstrap), value(TRAIL))),
         ("Status", format!("highwater connector show {name}{at}")),
         ("Remove", format!("highwater connector delete {name}{release}{at}")),
     ];

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use highwater_api::delivery::Attempt;
 use highwater_connector::SinkConnector as _;
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::operator::Event;
@@ -9,7 +10,7 @@ use highwater_control::remedy;
 use highwater_control::remedy::{RENAME, RETRY, Remedy};
 use highwater_control::server::status::failure;
 use highwater_control::server::watch::resume;
-use highwater_control::server::{Server, configs, existing, own_path, url_flag};
+use highwater_control::server::{Server, configs, decode, existing, own_path, url_flag};
 use highwater_control::text::{facts, plain, safe, segment, shell_word};
 use highwater_http_sink::{ALLOWED_URLS, AllowedUrls, HttpSink};
 use http::{Method, Uri};
@@ -213,8 +214,12 @@ pub async fn test_webhook(api: &dyn Server, name: &str) -> Result<Value, Command
 
 /// Returns the error of a test request that has failed.
 pub fn test_failure(attempt: &Value) -> Option<CommandError> {
-    attempt["error"].is_string().then(|| {
-        let what = format!("the test request failed: {}", safe(plain(&attempt["error"])));
+    let attempt: Attempt = match decode(attempt) {
+        Ok(attempt) => attempt,
+        Err(error) => return Some(error),
+    };
+    attempt.error.map(|cause| {
+        let what = format!("the test request failed: {}", safe(cause));
         CommandError::unchanged(Exit::Failed, "WEBHOOK_TEST_FAILED", what)
             .remedy(remedy!["make the receiver accept the request, then ", RETRY])
     })

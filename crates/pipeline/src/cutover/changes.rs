@@ -1,11 +1,12 @@
 //! Detects writes to the source database during or after a cut-over.
 
+use highwater_api::topics::{PageEnd, RecordPage};
 use highwater_control::connector::Pipeline;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{Marker, Phase};
 use highwater_control::remedy::RETRY;
-use highwater_control::server::{Server, url_flag};
-use highwater_control::text::{indented, items, plain, printable, segment, shell_word};
+use highwater_control::server::{Server, fetch, url_flag};
+use highwater_control::text::{indented, printable, segment, shell_word};
 use serde_json::Value;
 
 use super::{Run, STILL_REPLICATING};
@@ -24,7 +25,7 @@ async fn first_change(
 ) -> Result<Option<String>, CommandError> {
     let reached = catch_up::barrier(api, &pipeline.source.name).await?;
     if let Some(stale) = reached.stale_tables.first() {
-        return Ok(Some(format!("table {}", plain(&stale["table"]))));
+        return Ok(Some(format!("table {}", stale.table)));
     }
     if reached.offset == offset {
         return Ok(None);
@@ -34,17 +35,17 @@ async fn first_change(
         segment(&pipeline.trail())
     );
     let unknown = || "a captured table".to_owned();
-    let page = match through_outage(async || api.get(&path).await).await {
+    let page: RecordPage = match through_outage(async || fetch(api, &path).await).await {
         Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
         page => page?,
     };
-    let Some(record) = items(&page["records"]).first() else {
+    let Some(record) = page.records.into_iter().next() else {
         // The offsets belong to transaction markers, unless retention has deleted records.
-        let is_complete =
-            catch_up::number(&page["from"]) == Some(offset) && page["stopped"] == "end";
+        let is_complete = page.from.parse() == Ok(offset) && page.stopped == PageEnd::End;
         return Ok((!is_complete).then(unknown));
     };
-    let value: Value = serde_json::from_str(&plain(&record["value"])).unwrap_or_default();
+    let text = record.value.flatten().unwrap_or_default();
+    let value: Value = serde_json::from_str(&text).unwrap_or_default();
     Ok(Some(
         value["source"]["table"].as_str().map_or_else(unknown, |table| format!("table {table}")),
     ))

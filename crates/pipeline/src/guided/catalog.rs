@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_api::build;
+use highwater_api::pipelines::{OfferedColumn, OfferedTable};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
 use highwater_control::selection::{name_filter, selected};
 use highwater_verify::{Engine, Listed, TableName};
-use serde::Serialize;
 use serde_json::Value;
 
 const MAX_TABLES: usize = 1_000;
@@ -28,33 +29,11 @@ const MYSQL_COLUMNS: &str = "\
     SELECT table_schema, table_name, column_name, data_type, column_key = 'PRI'
     FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
 
-/// A table that the source offers.
-#[derive(Serialize)]
-pub struct Table {
-    name: String,
-    /// The table's name in `--tables`.
-    argument: String,
-    /// The approximate number of rows (rule U1).
-    rows: Option<String>,
-    columns: Vec<Column>,
-    #[serde(skip)]
-    listed: Listed,
-}
-
-#[derive(Serialize)]
-struct Column {
-    name: String,
-    /// The column's name in `--exclude-columns`.
-    argument: String,
-    #[serde(rename = "type")]
-    type_name: String,
-    /// Whether the column identifies a row, so that it cannot be excluded.
-    is_key: bool,
-}
-
 /// The tables that a source offers. A partitioned table stands for its partitions.
 pub(super) struct Catalog {
-    pub(super) tables: Vec<Table>,
+    pub(super) tables: Vec<OfferedTable>,
+    /// The same tables in the same order, as the database lists them.
+    listed: Vec<Listed>,
 }
 
 /// A table or a column that a configuration selects.
@@ -78,7 +57,7 @@ impl Catalog {
         if roots.len() > MAX_TABLES {
             return Ok(None);
         } else if roots.is_empty() {
-            return Ok(Some(Self { tables: Vec::new() }));
+            return Ok(Some(Self { tables: Vec::new(), listed: roots }));
         }
         let pair = |Listed { name, .. }: &Listed| {
             format!("({}, {})", engine.literal(&name.schema), engine.literal(&name.table))
@@ -92,23 +71,24 @@ impl Catalog {
         if rows.len() > MAX_COLUMNS {
             return Ok(None);
         }
-        let mut columns: BTreeMap<TableName, Vec<Column>> = BTreeMap::new();
+        let mut columns: BTreeMap<TableName, Vec<OfferedColumn>> = BTreeMap::new();
         for row in rows.into_iter().flat_map(<[String; 5]>::try_from) {
             let [schema, table, name, type_name, is_key] = row;
             let table = TableName { schema, table };
             let argument = column_argument(engine, &table, &name);
-            let column = Column { name, argument, type_name, is_key: is_key == "1" };
+            let column = build!(OfferedColumn { name, argument, type_name, is_key: is_key == "1" });
             columns.entry(table).or_default().push(column);
         }
         let estimates = BTreeMap::from_iter(database.row_estimates().await.unwrap_or_default());
-        let table = |listed: Listed| Table {
-            name: listed.name.to_string(),
-            argument: table_argument(engine, &listed.name),
-            rows: estimates.get(&listed.name).map(ToString::to_string),
-            columns: columns.remove(&listed.name).unwrap_or_default(),
-            listed,
+        let table = |listed: &Listed| {
+            build!(OfferedTable {
+                name: listed.name.to_string(),
+                argument: table_argument(engine, &listed.name),
+                rows: estimates.get(&listed.name).map(ToString::to_string),
+                columns: columns.remove(&listed.name).unwrap_or_default(),
+            })
         };
-        Ok(Some(Self { tables: roots.into_iter().map(table).collect() }))
+        Ok(Some(Self { tables: roots.iter().map(table).collect(), listed: roots }))
     }
 
     /// Fails unless `config` captures exactly `tables`, if there are any, and excludes exactly
@@ -119,14 +99,14 @@ impl Catalog {
         tables: &[String],
         columns: &[String],
     ) -> Result<(), CommandError> {
-        let all: Vec<_> = self.tables.iter().map(|table| table.listed.clone()).collect();
         let names: BTreeSet<_> =
-            selected(config, &all)?.into_iter().map(|table| table.name).collect();
+            selected(config, &self.listed)?.into_iter().map(|table| table.name).collect();
         let excluded = name_filter(config, "column")?.exclude;
         let (mut matched_tables, mut matched_columns) = (Vec::new(), Vec::new());
-        for table in self.tables.iter().filter(|table| names.contains(&table.listed.name)) {
+        let offered = self.tables.iter().zip(&self.listed);
+        for (table, _) in offered.filter(|(_, listed)| names.contains(&listed.name)) {
             matched_tables.push(Match { name: table.name.clone(), argument: &table.argument });
-            for Column { name, argument, .. } in &table.columns {
+            for OfferedColumn { name, argument, .. } in &table.columns {
                 let name = format!("{}.{name}", table.name);
                 matched_columns.extend(excluded.matches(&name).then_some(Match { name, argument }));
             }

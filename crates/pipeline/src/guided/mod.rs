@@ -26,10 +26,11 @@ use crate::replicate::Replication;
 use crate::source::plan::{Plan, SourceRequest};
 use crate::source::{checked_config, report_new_warnings};
 
-pub use catalog::Table;
-pub use names::Part;
-pub use outcome::{Outcome, PipelineAnswer, Requester};
-pub use request::{Admitted, PipelineRequest, forms};
+pub use highwater_api::pipelines::{
+    OfferedTable as Table, PipelineAnswer, PipelinePart as Part, PipelineRequest,
+};
+pub use outcome::{Outcome, Requester};
+pub use request::{Admitted, forms};
 
 /// The time for the checks and the start. A new replication slot waits for open transactions.
 const TIMEOUT: Duration = Duration::from_secs(180);

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use highwater_api::build;
+use highwater_api::pipelines::PipelinePart;
+use highwater_api::topics::TopicList;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{Server, existing, path, stream_path};
-use highwater_control::text::items;
+use highwater_control::server::{Server, existing, fetch, path, stream_path};
 use parking_lot::Mutex;
-use serde::Serialize;
 
 use crate::membership::{sink_name, webhook_name};
 use crate::source::plan::MAX_NAME;
@@ -41,18 +42,8 @@ impl Drop for Reservation {
     }
 }
 
-/// A connector, a stream or a topic.
-#[derive(Serialize)]
-pub struct Part {
-    #[serde(rename = "type")]
-    kind: &'static str,
-    name: String,
-    /// A connector's state.
-    state: Option<String>,
-}
-
 /// Returns the parts that exist of the pipeline `name`.
-pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<Part>, CommandError> {
+pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<PipelinePart>, CommandError> {
     let mut parts = Vec::new();
     for name in [name.to_owned(), sink_name(name), webhook_name(name)] {
         if existing(api.get(&path(&name, "/config")).await)?.is_some() {
@@ -60,21 +51,22 @@ pub(super) async fn parts(api: &dyn Server, name: &str) -> Result<Vec<Part>, Com
             let state = [&status["tasks"][0], &status["connector"]]
                 .into_iter()
                 .find_map(|part| part["state"].as_str().map(str::to_owned));
-            parts.push(Part { kind: "connector", name, state });
+            parts.push(build!(PipelinePart { kind: "connector".to_owned(), name, state }));
         }
     }
-    let stateless = |kind| Part { kind, name: name.to_owned(), state: None };
+    let stateless =
+        |kind: &str| build!(PipelinePart { kind: kind.to_owned(), name: name.to_owned() });
     if existing(api.get(&stream_path(name)).await)?.is_some() {
         parts.push(stateless("stream"));
     }
-    let topics = api.get("/highwater/v1/topics").await?;
-    if items(&topics["topics"]).iter().any(|topic| topic["name"] == name) {
+    let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
+    if list.topics.iter().any(|topic| topic.name == name) {
         parts.push(stateless("topic"));
     }
     Ok(parts)
 }
 
-fn listed(parts: &[Part]) -> String {
+fn listed(parts: &[PipelinePart]) -> String {
     parts.iter().map(|part| format!("{} {}", part.kind, part.name)).collect::<Vec<_>>().join(", ")
 }
 
@@ -101,7 +93,7 @@ pub(super) async fn first_free(api: &dyn Server, name: &str) -> Result<String, C
 }
 
 /// Makes the error of a failed start say which parts it has left.
-pub(super) fn with_parts(error: CommandError, parts: &[Part]) -> CommandError {
+pub(super) fn with_parts(error: CommandError, parts: &[PipelinePart]) -> CommandError {
     if parts.is_empty() {
         return error;
     }
@@ -118,7 +110,11 @@ mod tests {
 
     #[test]
     fn the_list_of_parts_keeps_the_commands_that_remove_them() {
-        let parts = [Part { kind: "topic", name: "shop".to_owned(), state: None }];
+        let parts = [build!(PipelinePart {
+            kind: "topic".to_owned(),
+            name: "shop".to_owned(),
+            state: None
+        })];
         let kept = |error| with_parts(error, &parts).kept;
         assert_eq!(kept(CommandError::usage("w")), "these were created and remain: topic shop");
         assert_eq!(

@@ -3,55 +3,16 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use highwater_api::build;
+use highwater_api::pipelines::{PipelineAnswer, WebhookTest};
 use highwater_control::error::CommandError;
 use highwater_control::operator::{Event, Message, Operator};
 use highwater_control::server::findings::before_start;
-use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::catalog::Table;
-use super::names::Part;
 use super::request::Admitted;
 
 /// The most messages that an outcome keeps.
 const MAX_NOTES: usize = 200;
-
-/// The answer of a pipeline route. A failed operation has the members that it had reached.
-#[derive(Default, Serialize)]
-#[non_exhaustive]
-pub struct PipelineAnswer {
-    /// The pipeline's name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The source's URL without its password.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub source: Option<String>,
-    /// The equivalent command.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub command: Option<String>,
-    /// The variables in which the command expects its secrets.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub variables: Option<Vec<String>>,
-    /// The findings of the source's checks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub findings: Option<Vec<Value>>,
-    /// The source's tables, if it was reached. Null if they cannot be listed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tables: Option<Option<Vec<Table>>>,
-    /// A webhook's generated secret.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub signing_secret: Option<String>,
-    /// A webhook's test request.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub test: Option<Value>,
-    /// The parts of the pipeline that exist.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub parts: Option<Vec<Part>>,
-    /// The notes and warnings, as the command prints them.
-    pub notes: Vec<String>,
-    /// The command's summary.
-    pub summary: String,
-}
 
 /// The result of an operation.
 #[derive(Default)]
@@ -112,7 +73,10 @@ impl Operator for Requester {
             Event::SourceBusy => *is_unconfirmed = true,
             Event::SigningSecret(secret) => answer.signing_secret = Some(secret.to_owned()),
             Event::WebhookTested { origin, attempt } => {
-                answer.test = Some(json!({ "origin": origin, "attempt": attempt }))
+                answer.test = Some(build!(WebhookTest {
+                    origin: origin.to_owned(),
+                    attempt: attempt.clone()
+                }))
             }
             _ => {}
         }

@@ -3,39 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use highwater_api::pipelines::PipelineRequest;
 use highwater_connector::{AllowedPaths, mask_url_passwords};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::kind::{DestinationRequest, Field, Form, Kinds, TargetKind};
+use highwater_control::kind::{Field, Form, Kinds, TargetKind};
 use highwater_control::login::Login;
 use highwater_control::text::shell_word;
-use serde::{Deserialize, Serialize};
 
 use crate::capture::SECRET_VARIABLE;
 use crate::source::plan::SourceRequest;
 
 const STREAM: &str = "stream";
 const WEBHOOK: &str = "webhook";
-
-/// A requested pipeline. It has no `Debug`, because it holds passwords.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct PipelineRequest {
-    /// The source's URL.
-    pub source: String,
-    /// The source's password, if its URL has none.
-    pub password: String,
-    /// The pipeline's name. Empty means the first free name that begins with the database's.
-    pub name: String,
-    /// The tables, as for `--tables`.
-    pub tables: Vec<String>,
-    /// The columns to leave out, as for `--exclude-columns`.
-    pub exclude_columns: Vec<String>,
-    /// Whether each table and column must select exactly one entry of the source's list.
-    pub exact: bool,
-    /// The destination.
-    pub destination: DestinationRequest,
-}
 
 /// Returns the form of each destination that a request can name.
 pub fn forms(kinds: &Kinds) -> Vec<Form> {
@@ -86,8 +65,16 @@ impl Admitted {
         kinds: &Kinds,
         allowed: &AllowedPaths,
     ) -> Result<Self, CommandError> {
-        let PipelineRequest { source, password, name, tables, exclude_columns, exact, destination } =
-            request;
+        let PipelineRequest {
+            source,
+            password,
+            name,
+            tables,
+            exclude_columns,
+            exact,
+            destination,
+            ..
+        } = request;
         if tables.iter().chain(&exclude_columns).any(|name| name.contains(',')) {
             return Err(CommandError::usage("the name of a table or column contains a comma")
                 .remedy("write * in place of the comma"));

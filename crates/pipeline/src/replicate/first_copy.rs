@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use highwater_api::snapshots::{SnapshotProgress, SnapshotState, TableSnapshot};
 use highwater_connector::qualified_name;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
-use highwater_control::server::{Server, own_path};
-use highwater_control::text::{items, plain, printable};
+use highwater_control::server::{Server, fetch, own_path};
+use highwater_control::text::printable;
 use highwater_control::units::grouped;
 use highwater_database::Address;
 use highwater_verify::Database;
@@ -89,8 +90,10 @@ impl FirstCopy {
         let is_due = self.reported.is_none_or(|time| time.elapsed() >= REPORT_INTERVAL);
         if is_due && (table.is_some() || !self.pending.is_empty()) {
             self.read_sizes().await;
-            if let Ok(report) = api.get(&own_path(connector, "/snapshots")).await {
-                lines = self.observe(items(&report["tables"]));
+            if let Ok(report) =
+                fetch::<SnapshotProgress>(api, &own_path(connector, "/snapshots")).await
+            {
+                lines = self.observe(&report.tables);
             }
             self.reported = Some(Instant::now());
         }
@@ -134,21 +137,21 @@ impl FirstCopy {
 
     /// Updates the list of pending tables from the `entries` of a snapshot progress report. Returns
     /// one output line for each table that is no longer pending.
-    fn observe(&mut self, entries: &[Value]) -> Vec<String> {
-        let in_state =
-            |state: &'static str| entries.iter().filter(move |entry| entry["state"] == state);
-        let pending =
-            in_state("reading").chain(in_state("waiting")).map(|entry| plain(&entry["table"]));
+    fn observe(&mut self, entries: &[TableSnapshot]) -> Vec<String> {
+        let in_state = |state| entries.iter().filter(move |entry| entry.state == state);
+        let pending = in_state(SnapshotState::Reading)
+            .chain(in_state(SnapshotState::Waiting))
+            .map(|entry| entry.table.clone());
         let mut ended = std::mem::replace(&mut self.pending, pending.collect());
         ended.retain(|table| !self.pending.contains(table));
         let total = self.finished + ended.len() + self.pending.len();
         let line = |table: &String| {
             self.finished += 1;
-            let entry =
-                entries.iter().find(|entry| entry["table"] == *table).unwrap_or(&Value::Null);
-            let state =
-                entry["state"].as_str().filter(|state| *state != "completed").unwrap_or("read");
-            let rows = entry["rows"].as_str().map(|rows| format!(", {} rows", grouped(rows)));
+            let entry = entries.iter().find(|entry| entry.table == *table);
+            let unfinished = entry.filter(|entry| entry.state != SnapshotState::Completed);
+            let state = unfinished.map_or("read", |entry| entry.state.as_str());
+            let rows = entry.and_then(|entry| entry.rows.as_deref());
+            let rows = rows.map(|rows| format!(", {} rows", grouped(rows)));
             let table = printable(table.as_bytes());
             format!(
                 "table {} of {total}: {table} {state}{}",
@@ -162,7 +165,7 @@ impl FirstCopy {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use highwater_api::build;
 
     use super::*;
 
@@ -185,8 +188,13 @@ mod tests {
     #[test]
     fn each_table_is_reported_once_with_its_result() {
         let mut copy = FirstCopy::new(None);
-        let entry =
-            |table: &str, state: &str| json!({ "table": table, "state": state, "rows": "1200" });
+        let entry = |table: &str, state: &str| {
+            build!(TableSnapshot {
+                table: table.to_owned(),
+                state: state.into(),
+                rows: Some("1200".to_owned())
+            })
+        };
         assert!(
             copy.observe(&[entry("a", "waiting"), entry("b", "reading"), entry("c", "waiting")])
                 .is_empty()

@@ -3,11 +3,14 @@
 
 use std::time::{Duration, Instant};
 
+use highwater_api::build;
+use highwater_api::moves::{Certainty, MovePlan, MoveRequest};
+use highwater_api::overview::ConnectorOverview;
+use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{Server, own_path, path};
-use highwater_control::text::{items, plain};
-use http::Method;
-use serde_json::{Value, json};
+use highwater_control::server::{Server, fetch, own_path, path, post};
+use highwater_control::text::plain;
+use serde_json::Value;
 
 /// The time between two requests for a status.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -50,9 +53,8 @@ pub(crate) struct Reached {
     pub(crate) trail: Option<String>,
     /// The trail's end offset.
     pub(crate) offset: u64,
-    /// The tables that the source connector reports as stale, as JSON objects with the fields
-    /// `table` and `reason`.
-    pub(crate) stale_tables: Vec<Value>,
+    /// The tables that the source connector reports as stale.
+    pub(crate) stale_tables: Vec<StaleTable>,
 }
 
 /// Waits until a source connector has written all changes that were committed before this call.
@@ -60,28 +62,33 @@ pub(crate) struct Reached {
 /// # Errors
 /// Fails with [`UNSUPPORTED`] if the server or the connector does not support barrier requests.
 pub(crate) async fn barrier(api: &dyn Server, source: &str) -> Result<Reached, CommandError> {
-    let (path, mut body) = (own_path(source, "/barrier"), json!({}));
+    let (path, mut body) = (own_path(source, "/barrier"), BarrierRequest::default());
     loop {
-        let answer =
-            match through_outage(async || api.call(Method::POST, &path, Some(&body)).await).await {
-                Ok(answer) => answer,
-                // Release 0.2.0 denies most users a POST to an unknown path, but not a GET.
-                Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
-                    let is_unknown =
-                        api.get(&path).await.is_err_and(|probe| probe.exit == Exit::NotFound);
-                    return Err(if is_unknown { outdated_server() } else { error });
-                }
-                Err(error) => return Err(error),
-            };
-        if answer["state"] == "reached" {
-            return Ok(Reached {
-                trail: answer["trail"].as_str().map(str::to_owned),
-                offset: number(&answer["offset"]).unwrap_or(0),
-                stale_tables: items(&answer["stale_tables"]).to_vec(),
-            });
+        let answer: Barrier = match through_outage(async || post(api, &path, &body).await).await {
+            Ok(answer) => answer,
+            // Release 0.2.0 denies most users a POST to an unknown path, but not a GET.
+            Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
+                let is_unknown =
+                    api.get(&path).await.is_err_and(|probe| probe.exit == Exit::NotFound);
+                return Err(if is_unknown { outdated_server() } else { error });
+            }
+            Err(error) => return Err(error),
+        };
+        if answer.state == BarrierState::Reached {
+            return reached(answer);
         }
-        body["barrier"] = answer["barrier"].clone();
+        body.barrier = answer.barrier.flatten();
     }
+}
+
+/// Rejects an incomplete answer, because offset 0 or an empty list would mean "caught up".
+fn reached(Barrier { trail, offset, stale_tables, .. }: Barrier) -> Result<Reached, CommandError> {
+    let offset = if trail.is_some() { offset.and_then(|text| text.parse().ok()) } else { Some(0) };
+    let (offset, stale_tables) = offset.zip(stale_tables).ok_or_else(|| {
+        let what = "the server's barrier lacks its offset or its stale tables";
+        CommandError::unchanged(Exit::Failed, "MALFORMED", what)
+    })?;
+    Ok(Reached { trail, offset, stale_tables })
 }
 
 fn outdated_server() -> CommandError {
@@ -111,7 +118,8 @@ async fn next_poll(
     if sink_offset(api, sink).await?.unwrap_or(0) >= end {
         return Ok(None);
     }
-    let lag = number(&api.get(&own_path(sink, "/overview")).await?["lag_records"]);
+    let overview: ConnectorOverview = fetch(api, &own_path(sink, "/overview")).await?;
+    let lag = overview.lag_records.and_then(|records| records.parse().ok());
     // The trail may end with a transaction marker, which the sink's offset does not pass. Counting
     // the remaining records is slow, so it is not done during a known backlog.
     match lag {
@@ -132,11 +140,12 @@ pub(crate) struct TrailEnd {
 
 pub(crate) async fn trail_end(api: &dyn Server, sink: &str) -> Result<TrailEnd, CommandError> {
     // Planning a move changes nothing, and no record is later than this time.
-    let (path, target) = (own_path(sink, "/offsets/plan"), json!({ "to": "9000-01-01T00:00:00Z" }));
-    let plan = api.call(Method::POST, &path, Some(&target)).await?;
+    let target = build!(MoveRequest { to: "9000-01-01T00:00:00Z".to_owned() });
+    let MovePlan { to, skipped, .. } = post(api, &own_path(sink, "/offsets/plan"), &target).await?;
     Ok(TrailEnd {
-        offset: number(&plan["to"]["offset"]["kafka_offset"]).unwrap_or(0),
-        is_drained: plan["skipped"]["records"] == "0" && plan["skipped"]["certainty"] == "exact",
+        offset: to.offset.and_then(|fields| number(fields.get("kafka_offset")?)).unwrap_or(0),
+        is_drained: skipped.records.as_deref() == Some("0")
+            && skipped.certainty == Certainty::Exact,
     })
 }
 

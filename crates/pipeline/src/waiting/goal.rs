@@ -1,15 +1,15 @@
 //! Decides when the target database has caught up, for `highwater replicate --until-caught-up`
 //! (rule U7).
 
+use highwater_api::snapshots::{SnapshotProgress, SnapshotState, StaleTable, TableSnapshot};
 use highwater_control::connector::Connectors;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{TargetCheck, TargetState};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::status::failure;
-use highwater_control::server::{Server, own_path, path};
-use highwater_control::text::{items, plain, printable, shell_word};
-use serde_json::Value;
+use highwater_control::server::{Server, decode, fetch, own_path, path};
+use highwater_control::text::{items, or_dash, printable, shell_word};
 
 use super::catch_up::{self, POLL_INTERVAL, UNSUPPORTED, through_outage};
 use super::log_position;
@@ -62,7 +62,7 @@ impl<'a> Goal<'a> {
             match catch_up::barrier(api, names.source).await {
                 Ok(reached) => {
                     return match reached.stale_tables.first() {
-                        Some(table) => Err(incomplete(names.source, table, "stale")),
+                        Some(table) => Err(stale(names.source, table)),
                         None => Ok(reached.offset),
                     };
                 }
@@ -109,23 +109,28 @@ impl<'a> Goal<'a> {
 async fn no_stale_table(api: &dyn Server, source: &str) -> Result<(), CommandError> {
     let status = api.get(&path(source, "/status")).await?;
     if let Some(table) = items(&status["tasks"][0]["highwater"]["stale_tables"]).first() {
-        return Err(incomplete(source, table, "stale"));
+        return Err(stale(source, &decode(table)?));
     }
-    let report = api.get(&own_path(source, "/snapshots")).await?;
-    let is_bad = |entry: &&Value| entry["state"] == "failed" || entry["state"] == "stale";
-    match items(&report["tables"]).iter().find(is_bad) {
-        Some(entry) => Err(incomplete(source, entry, &plain(&entry["state"]))),
+    let report: SnapshotProgress = fetch(api, &own_path(source, "/snapshots")).await?;
+    let is_bad = |entry: &&TableSnapshot| {
+        matches!(entry.state, SnapshotState::Failed | SnapshotState::Stale)
+    };
+    match report.tables.iter().find(is_bad) {
+        Some(entry) => Err(incomplete(source, &entry.table, &entry.state, &or_dash(&entry.reason))),
         None => Ok(()),
     }
 }
 
-fn incomplete(source: &str, entry: &Value, state: &str) -> CommandError {
-    let (table, reason) = (plain(&entry["table"]), plain(&entry["reason"]));
+fn stale(source: &str, entry: &StaleTable) -> CommandError {
+    incomplete(source, &entry.table, &SnapshotState::Stale, &entry.reason)
+}
+
+fn incomplete(source: &str, table: &str, state: &SnapshotState, reason: &str) -> CommandError {
     let what = format!("the snapshot of {table} is {state}: {reason}");
     CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
         .kept("both connectors, which continue to run")
         .remedy(format!(
             "fix the cause, then run highwater snapshot {source} {}",
-            shell_word(&table)
+            shell_word(table)
         ))
 }

@@ -1,10 +1,10 @@
 //! Waits for a source connector to catch up, by comparing its stored offset with the end of the
 //! database's log. Used if the server does not support barrier requests.
 
+use highwater_api::snapshots::SnapshotProgress;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::server::{Server, own_path};
-use highwater_control::text::items;
+use highwater_control::server::{Server, fetch, own_path};
 use highwater_verify::{Database, Engine};
 use serde_json::{Value, json};
 
@@ -32,10 +32,8 @@ pub(super) async fn wait(
 
 /// Returns true if a snapshot is running or waiting.
 async fn has_snapshot(api: &dyn Server, name: &str) -> Result<bool, CommandError> {
-    let report = api.get(&own_path(name, "/snapshots")).await?;
-    let is_open = |entry: &Value| entry["state"] == "waiting" || entry["state"] == "reading";
-    Ok(!items(&report["pending_requests"]).is_empty()
-        || items(&report["tables"]).iter().any(is_open))
+    let report: SnapshotProgress = fetch(api, &own_path(name, "/snapshots")).await?;
+    Ok(!report.pending_requests.is_empty() || report.tables.iter().any(|it| it.state.is_open()))
 }
 
 /// Returns the end of the source database's log. For PostgreSQL, this is the high and low half of

@@ -14,7 +14,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::status::{RESTARTING, failure, telling};
 use highwater_control::server::{Server, path};
-use highwater_control::text::{plain, safe, shell_word};
+use highwater_control::text::{safe, shell_word};
 
 use self::catch_up::through_outage;
 
@@ -32,7 +32,7 @@ pub(crate) async fn wait_for_pipeline(
     let reached = catch_up::barrier(api, connector).await?;
     drop(progress);
     for stale in &reached.stale_tables {
-        let [table, reason] = ["table", "reason"].map(|key| safe(plain(&stale[key])));
+        let [table, reason] = [&stale.table, &stale.reason].map(safe);
         api.operator().warn(&format!("{table} is stale: {reason}"));
     }
     let mut sinks = Connector::all(&connectors);

@@ -1,11 +1,11 @@
 //! Derives a connector's one-word state and a one-sentence explanation from its status (rule U4).
 //! No I/O.
 
+use highwater_api::overview::ConnectorHealth as State;
 use highwater_control::text::items;
 use highwater_control::units;
 use highwater_worker::ConnectorSummary;
 use jiff::Timestamp;
-use serde::Serialize;
 use serde_json::Value;
 
 use super::history::Trend;
@@ -20,37 +20,8 @@ const BUSY_MS: i64 = 4_000;
 /// Lag at which a connector or stream counts as behind, in seconds.
 pub(super) const BEHIND_SECONDS: f64 = 10.0;
 
-/// The states of a connector, from worst to best.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum State {
-    Failed,
-    /// The log rejects writes, or a sink's target has stalled.
-    Blocked,
-    /// A task is starting, is retried after an error, or waits for its target.
-    Waiting,
-    /// The connector's lag is high, and there is no evidence that it is shrinking.
-    Behind,
-    Stopped,
-    Paused,
-    Snapshot,
-    #[serde(rename = "catching up")]
-    CatchingUp,
-    Moving,
-    Idle,
-    /// All tasks run on other servers, so this server has no metrics for them.
-    Remote,
-}
-
-impl State {
-    /// Returns whether the connector is running without a known problem.
-    pub(super) fn is_well(self) -> bool {
-        self >= Self::CatchingUp
-    }
-}
-
 /// A connector's state, with the reason.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub(super) struct ConnectorAssessment {
     pub(super) state: State,
     pub(super) sentence: String,
@@ -119,7 +90,7 @@ pub(super) fn decide(
     let (own, tasks) = (&connector.status["connector"], items(&connector.status["tasks"]));
     // A task's verdict wins a tie, because it has the details.
     let troubled = tasks.iter().chain([own]).filter_map(|part| Some((trouble(part)?, part)));
-    if let Some((state, part)) = troubled.min_by_key(|(state, _)| *state) {
+    if let Some((state, part)) = troubled.min_by_key(|(state, _)| state.clone()) {
         let mut verdict = of_part(state, part);
         if tasks.len() > 1 && part["id"].is_number() {
             verdict.sentence = format!("Task {}: {}", part["id"], verdict.sentence);
@@ -166,7 +137,7 @@ fn of_part(state: State, part: &Value) -> ConnectorAssessment {
     let own = &part["highwater"];
     let cause = [&own["blocked"], &own["error"]].into_iter().find(|it| it.is_object());
     let cause = cause.unwrap_or(&Value::Null);
-    let sentence = match (state, cause["what"].as_str()) {
+    let sentence = match (&state, cause["what"].as_str()) {
         // The activity has the reason, such as the target's last error, and ends with the cause.
         (State::Blocked, Some(what)) if cause["code"] == "TASK_STANDS_STILL" => {
             let reason = own["error"]["what"].as_str().map(|reason| format!("{what}: {reason}"));
@@ -203,7 +174,7 @@ fn moving(trend: Trend, lag: Option<f64>) -> ConnectorAssessment {
 }
 
 /// Capitalizes a plain first word. Names such as `public.orders` keep their spelling.
-fn capitalized(text: &str) -> String {
+pub(super) fn capitalized(text: &str) -> String {
     let is_word = text.split(' ').next().is_some_and(|it| it.chars().all(char::is_alphabetic));
     match text.split_at_checked(1).filter(|_| is_word) {
         Some((first, rest)) => first.to_ascii_uppercase() + rest,

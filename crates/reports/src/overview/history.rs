@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use highwater_api::build;
+use highwater_api::overview::{ChartPoint, StateChange};
 use jiff::Timestamp;
-use serde_json::{Value, json};
 
 /// The time between two samples.
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
@@ -53,7 +54,7 @@ pub(super) struct Trend {
 #[derive(Default)]
 pub(super) struct History {
     samples: VecDeque<Sample>,
-    changes: VecDeque<Value>,
+    changes: VecDeque<StateChange>,
 }
 
 impl History {
@@ -72,15 +73,15 @@ impl History {
 
     /// Appends a connector state change to the history, unless the previous entry has the same
     /// `state` and error `code`.
-    pub(super) fn note(&mut self, change: Value) {
-        let is_same = |last: &Value| ["state", "code"].iter().all(|key| last[key] == change[key]);
+    pub(super) fn note(&mut self, change: StateChange) {
+        let is_same = |last: &StateChange| last.state == change.state && last.code == change.code;
         if !self.changes.front().is_some_and(is_same) {
             self.changes.truncate(MAX_CHANGES - 1);
             self.changes.push_front(change);
         }
     }
 
-    pub(super) fn changes(&self) -> Value {
+    pub(super) fn changes(&self) -> Vec<StateChange> {
         self.changes.iter().cloned().collect()
     }
 
@@ -98,11 +99,11 @@ impl History {
     }
 
     /// Returns the data points for the connector's rate and lag charts, oldest first.
-    pub(super) fn points(&self) -> Value {
+    pub(super) fn points(&self) -> Vec<ChartPoint> {
         let pairs = self.samples.iter().zip(self.samples.iter().skip(1)).rev();
         let point = |(sample, earlier): (&Sample, &Sample)| {
             let (at, rate) = (format!("{:.0}", sample.at), sample.rate_since(earlier));
-            json!({ "at": at, "rate": rate, "lag_seconds": sample.lag_seconds })
+            build!(ChartPoint { at, rate, lag_seconds: sample.lag_seconds })
         };
         pairs.map(point).collect()
     }
@@ -136,7 +137,7 @@ mod tests {
         let first = sample(100, 500, 0.0);
         let mut history = History::new(first.at);
         history.add(first);
-        assert_eq!(history.points()[0]["rate"], 100.0);
+        assert_eq!(history.points()[0].rate, Some(100.0));
     }
 
     #[test]
@@ -144,10 +145,13 @@ mod tests {
         let mut history = History::default();
         for second in 0..1_000 {
             history.add(sample(second, 0, 0.0));
-            history.note(json!({ "state": second / 2, "at": second }));
+            history.note(build!(StateChange {
+                state: (second / 2).to_string(),
+                at: second.to_string()
+            }));
         }
         assert_eq!(history.samples.len(), MAX_SAMPLES);
         assert_eq!(history.changes.len(), MAX_CHANGES);
-        assert_eq!(history.changes[0]["at"], 998);
+        assert_eq!(history.changes[0].at, "998");
     }
 }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use highwater_api::build;
+use highwater_api::overview::LogOverview;
+use highwater_api::problem::{ErrorDetails, ErrorObject};
 use highwater_control::cluster::{self, Cluster};
 use highwater_control::error::blocking;
 use highwater_kafka::{Bootstrap, OffsetSpec};
 use highwater_log::Log;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use super::pipelines::StoredTopic;
 use crate::full_log;
@@ -22,25 +24,26 @@ pub(super) enum LogStatus {
     Embedded(Log),
     /// The latest status of an external Kafka cluster. A background task updates it, so that an
     /// overview request never waits for Kafka.
-    Kafka(Arc<Mutex<Value>>),
+    Kafka(Arc<Mutex<LogOverview>>),
 }
 
 impl LogStatus {
     /// Starts a background task that checks a Kafka cluster's availability by querying `topic`.
     pub(super) fn of_kafka(bootstrap: &Bootstrap, topic: &str) -> Self {
-        let status = Arc::new(Mutex::new(json!({ "bootstrap": bootstrap.to_string() })));
+        let status =
+            Arc::new(Mutex::new(build!(LogOverview { bootstrap: Some(bootstrap.to_string()) })));
         tokio::spawn(probe(Cluster::new(bootstrap), topic.to_owned(), Arc::downgrade(&status)));
         Self::Kafka(status)
     }
 
-    pub(super) async fn json(&self) -> Value {
+    pub(super) async fn overview(&self) -> Option<LogOverview> {
         match self {
             Self::Embedded(log) => {
                 let log = log.clone();
                 // A volume that hangs must not block the runtime.
-                blocking(move || embedded(&log)).await.unwrap_or_default()
+                blocking(move || embedded(&log)).await.ok()
             }
-            Self::Kafka(status) => status.lock().clone(),
+            Self::Kafka(status) => Some(status.lock().clone()),
         }
     }
 
@@ -64,21 +67,29 @@ fn stored_topics(log: &Log) -> BTreeMap<String, StoredTopic> {
     topics
 }
 
-fn embedded(log: &Log) -> Value {
-    let text = |bytes: Option<u64>| bytes.map(|bytes| bytes.to_string());
+fn embedded(log: &Log) -> LogOverview {
+    let text = |bytes: Option<u64>| Some(bytes.map(|bytes| bytes.to_string()));
     let usage = log.usage();
     let (error, since) = full_log::condition(&usage).unzip();
-    json!({
-        "bytes": usage.held_bytes.to_string(),
-        "limit_bytes": text(usage.limit_bytes),
-        "volume_bytes": text(usage.volume.as_ref().map(|it| it.total)),
-        "volume_free_bytes": text(usage.volume.as_ref().map(|it| it.free)),
-        "error": error.map(|it| json!({ "code": it.code, "what": it.what, "kept": it.kept, "do": it.remedy })),
-        "since": since.map(|it| it.to_string()),
+    let error = error.map(|it| {
+        build!(ErrorDetails {
+            code: it.code.to_owned(),
+            what: it.what,
+            kept: Some(it.kept.to_string()),
+            remedy: Some(it.remedy)
+        })
+    });
+    build!(LogOverview {
+        bytes: Some(usage.held_bytes.to_string()),
+        limit_bytes: text(usage.limit_bytes),
+        volume_bytes: text(usage.volume.as_ref().map(|it| it.total)),
+        volume_free_bytes: text(usage.volume.as_ref().map(|it| it.free)),
+        error: Some(error.map(ErrorObject::of)),
+        since: Some(since.map(|it| it.to_string()))
     })
 }
 
-async fn probe(cluster: Cluster, topic: String, status: Weak<Mutex<Value>>) {
+async fn probe(cluster: Cluster, topic: String, status: Weak<Mutex<LogOverview>>) {
     let mut failing_since = None;
     loop {
         let began = Timestamp::now();
@@ -92,8 +103,8 @@ async fn probe(cluster: Cluster, topic: String, status: Weak<Mutex<Value>>) {
         match status.upgrade() {
             Some(status) => {
                 let mut status = status.lock();
-                status["error"] = json!(error);
-                status["since"] = json!(failing_since.map(|it| it.to_string()));
+                status.error = Some(error.map(ErrorObject::of));
+                status.since = Some(failing_since.map(|it| it.to_string()));
             }
             None => return,
         }

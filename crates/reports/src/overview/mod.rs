@@ -18,6 +18,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session, sees_whole_pipelines};
+use highwater_api::build;
+use highwater_api::overview::{
+    ConnectorHealth, ConnectorKind, ConnectorOverview, Hold, LogOverview, ServerOverview,
+    StateChange,
+};
+use highwater_api::problem::ErrorObject;
+use highwater_api::snapshots::StaleTable;
+use highwater_api::streams::StreamStatus;
 use highwater_control::cluster::Cluster;
 use highwater_control::text::{items, plain};
 use highwater_kafka::Bootstrap;
@@ -25,16 +33,16 @@ use highwater_streams::Streams;
 use highwater_worker::{ConnectorSummary, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::sink_target::has_incomplete_copy;
 use crate::EmbeddedLog;
 use crate::response::connector_not_found;
-use assessment::{ConnectorAssessment, State as Health};
+use assessment::ConnectorAssessment;
 use consumer_groups::ConsumerGroups;
 use history::{History, Sample};
 use log_status::LogStatus;
-use pipelines::{Connector, Parts, Step, Stream};
+use pipelines::{Connector, Parts, Stream};
 use rates::Rates;
 
 /// The parts of the server that the overview reports on.
@@ -97,8 +105,8 @@ async fn keep_sampling(overview: Weak<Overview>) {
 async fn server(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Session>,
-) -> Json<Value> {
-    let log = overview.log.json().await;
+) -> Json<ServerOverview> {
+    let log = overview.log.overview().await;
     report(&overview, log, &pass).await
 }
 
@@ -107,12 +115,16 @@ async fn server(
 async fn granted(
     State(overview): State<Arc<Overview>>,
     Extension(pass): Extension<Session>,
-) -> Json<Value> {
-    report(&overview, Value::Null, &pass).await
+) -> Json<ServerOverview> {
+    report(&overview, None, &pass).await
 }
 
 /// Reports the connectors, streams and pipelines that the user may describe.
-async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> {
+async fn report(
+    overview: &Overview,
+    log: Option<LogOverview>,
+    pass: &Session,
+) -> Json<ServerOverview> {
     let stored = overview.log.topics().await;
     let is_shown = |resource: Resource<'_>| pass.allows(Operation::Describe, resource);
     let now = Timestamp::now();
@@ -120,12 +132,12 @@ async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> 
     summaries.retain(|it| is_shown(Resource::Connector(&it.name)));
     let mut connectors: Vec<_> = summaries.iter().map(|it| overview.entry(it, now)).collect();
     let mut streams = overview.stream_entries();
-    streams.retain(|it| it["name"].as_str().is_some_and(|name| is_shown(Resource::Stream(name))));
+    streams.retain(|it| is_shown(Resource::Stream(&it.name)));
     stream_lag::mark_behind(&overview.cluster, &mut streams).await;
     let mut groups = overview.groups.as_ref().map(ConsumerGroups::latest).unwrap_or_default();
     groups.retain(|group| is_shown(Resource::Group(&group.name)));
-    let steps = summaries.iter().zip(&connectors).map(|(summary, (state, entry))| Connector {
-        step: Step::of_connector(*state, entry),
+    let steps = summaries.iter().zip(&connectors).map(|(summary, entry)| Connector {
+        step: pipelines::connector_step(entry),
         topics: &summary.topics,
         has_tables: summary.schema_topic.is_some(),
     });
@@ -140,43 +152,46 @@ async fn report(overview: &Overview, log: Value, pass: &Session) -> Json<Value> 
     });
     // Sort all healthy states alike, so that a connector keeps its row as it alternates between
     // moving and idle.
-    connectors.sort_by_key(|(state, _)| Health::Moving.min(*state));
-    let mut counts: BTreeMap<Health, usize> = BTreeMap::new();
-    for (state, _) in &connectors {
-        *counts.entry(*state).or_default() += 1;
+    connectors.sort_by_key(|it| ConnectorHealth::Moving.min(it.state.clone()));
+    let mut counts: BTreeMap<ConnectorHealth, usize> = BTreeMap::new();
+    for connector in &connectors {
+        *counts.entry(connector.state.clone()).or_default() += 1;
     }
-    let is_blocked = counts.keys().any(|state| *state <= Health::Blocked)
-        || streams.iter().chain([&log]).any(|it| it["error"].is_object());
-    let mut report = json!({
-        "at": format!("{now:.0}"),
-        "version": env!("CARGO_PKG_VERSION"),
-        "blocked": is_blocked,
-        "counts": counts,
-        "connectors": null,
-        "streams": streams,
-        "pipelines": pipelines,
-        "pipelines_complete": is_complete,
-        "log": log,
-    });
-    // `json!` would copy the largest part.
-    report["connectors"] = connectors.into_iter().map(|(_, entry)| entry).collect();
-    Json(report)
+    let blocked = counts.keys().any(|state| *state <= ConnectorHealth::Blocked)
+        || streams.iter().any(|stream| stream.error.is_some())
+        || log.as_ref().is_some_and(|log| matches!(log.error, Some(Some(_))));
+    Json(build!(ServerOverview {
+        at: format!("{now:.0}"),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        blocked,
+        counts,
+        connectors,
+        streams,
+        pipelines,
+        pipelines_complete: is_complete,
+        log
+    }))
 }
 
 async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<String>) -> Response {
     let Some(summary) = overview.worker.summary(&name) else { return connector_not_found(&name) };
-    let (_, mut entry) = overview.entry(&summary, Timestamp::now());
+    let mut entry = overview.entry(&summary, Timestamp::now());
     let histories = overview.histories.lock();
     let history = histories.get(&name);
-    entry["samples"] = history.map_or_else(|| json!([]), History::points);
-    entry["changes"] = history.map_or_else(|| json!([]), History::changes);
+    entry.samples = Some(history.map(History::points).unwrap_or_default());
+    entry.changes = Some(history.map(History::changes).unwrap_or_default());
     Json(entry).into_response()
 }
 
 /// Returns a connector's state, such as `stopped`, if it may not have delivered the latest changes.
 pub(super) fn delay_of(connector: &ConnectorSummary) -> Option<String> {
     let state = assessment::decide(connector, history::Trend::default(), Timestamp::now()).state;
-    (!state.is_well()).then(|| plain(&json!(state)))
+    (!state.is_well()).then(|| state.to_string())
+}
+
+/// Converts an entry of a task's status.
+fn stale_table(entry: &Value) -> StaleTable {
+    build!(StaleTable { table: plain(&entry["table"]), reason: plain(&entry["reason"]) })
 }
 
 fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
@@ -185,14 +200,13 @@ fn sample_of(connector: &ConnectorSummary, at: Timestamp) -> Sample {
 
 impl Overview {
     /// Returns the status of every stream, with the rate at which it sends records to its clients.
-    fn stream_entries(&self) -> Vec<Value> {
-        let (mut streams, now) = (self.streams.status(), Instant::now());
+    fn stream_entries(&self) -> Vec<StreamStatus> {
+        let (mut streams, now) = (self.streams.statuses(), Instant::now());
         let mut rates = self.stream_rates.lock();
         rates.expire(now);
         for stream in &mut streams {
-            let name = stream["name"].as_str().unwrap_or_default().to_owned();
-            let sent = stream["records_sent"].as_str().and_then(|count| count.parse().ok());
-            stream["rate"] = sent.and_then(|sent| rates.observe(name, sent, now)).into();
+            let sent = stream.records_sent.as_ref().and_then(|count| count.parse().ok());
+            stream.rate = Some(sent.and_then(|sent| rates.observe(stream.name.clone(), sent, now)));
         }
         streams
     }
@@ -207,60 +221,66 @@ impl Overview {
             let sample = sample_of(&connector, now);
             let ConnectorAssessment { state, sentence, error, .. } =
                 assessment::decide(&connector, history.trend(&sample), now);
-            let state = if state.is_well() { json!("running") } else { json!(state) };
-            let (at, code) = (format!("{now:.0}"), &error["code"]);
-            history.note(json!({ "at": at, "state": state, "code": code, "sentence": sentence }));
+            history.note(build!(StateChange {
+                at: format!("{now:.0}"),
+                state: if state.is_well() { "running".to_owned() } else { state.to_string() },
+                code: error["code"].as_str().map(str::to_owned),
+                sentence
+            }));
             history.add(sample);
             histories.insert(connector.name, history);
         }
     }
 
-    /// Returns a connector's state, and its JSON entry for the overview. 64-bit numbers are strings
-    /// (rule U1).
-    fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> (Health, Value) {
+    /// Returns a connector's entry in the overview.
+    fn entry(&self, connector: &ConnectorSummary, now: Timestamp) -> ConnectorOverview {
         let sample = sample_of(connector, now);
         let trend = self.histories.lock().get(&connector.name).map(|it| it.trend(&sample));
         let verdict = assessment::decide(connector, trend.unwrap_or_default(), now);
         let own = &connector.status["connector"];
         // The numbers of a source that cannot be reached are from before the error.
-        let is_retrying = verdict.state == Health::Waiting && verdict.error.is_object();
+        let is_retrying = verdict.state == ConnectorHealth::Waiting && verdict.error.is_object();
         let hold = &own["highwater"]["hold"];
         let hold = if is_retrying && hold["pressing"] != true { &Value::Null } else { hold };
         // A task that is not reading reports stale facts, whereas the source's retention is still
         // measured.
-        let is_reading = verdict.state == Health::Behind || verdict.state > Health::Paused;
+        let is_reading =
+            verdict.state == ConnectorHealth::Behind || verdict.state > ConnectorHealth::Paused;
         let behind = assessment::facts(connector, "behind_bytes").next().filter(|_| is_reading);
         let warnings = assessment::facts(connector, "warnings").flat_map(str::lines);
         let tasks = items(&connector.status["tasks"]).iter();
-        let stale: Vec<_> =
-            tasks.flat_map(|task| items(&task["highwater"]["stale_tables"])).collect();
+        let stale: Vec<_> = tasks
+            .flat_map(|task| items(&task["highwater"]["stale_tables"]))
+            .map(stale_table)
+            .collect();
         let dead_letters = &own["highwater"]["dead_letters"];
         let is_incomplete = has_incomplete_copy(connector);
         let lacks_records =
             !stale.is_empty() || is_incomplete || dead_letters.as_str().is_some_and(|it| it != "0");
-        let entry = json!({
-            "name": connector.name,
-            "type": connector.status["type"],
-            "class": connector.class,
-            "state": verdict.state,
-            "sentence": verdict.sentence,
-            "at_rest": matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
-            "since": verdict.since,
-            "needs_attention": verdict.state <= Health::Behind || hold["pressing"] == true || lacks_records,
-            "error": verdict.error,
-            "warnings": warnings.collect::<Vec<_>>(),
-            "stale_tables": stale,
-            "incomplete_copy": is_incomplete,
-            "rate": trend.and_then(|it| it.rate),
-            "lag_seconds": sample.lag_seconds,
-            "lag_bytes": behind.or(hold["facts"]["behind_bytes"].as_str()),
-            "lag_records": connector.lag_records.map(|it| it.to_string()),
-            "records": connector.records.map(|it| it.to_string()),
-            "skipped": connector.skipped.to_string(),
-            "hold": hold,
-            "dead_letters": dead_letters,
-            "dead_letter_topic": connector.dead_letter_topic,
-        });
-        (verdict.state, entry)
+        let needs_attention =
+            verdict.state <= ConnectorHealth::Behind || hold["pressing"] == true || lacks_records;
+        build!(ConnectorOverview {
+            name: connector.name.clone(),
+            kind: connector.status["type"].as_str().map_or(ConnectorKind::Unknown, Into::into),
+            class: connector.class.clone(),
+            state: verdict.state,
+            sentence: verdict.sentence,
+            at_rest: matches!(own["state"].as_str(), Some("PAUSED" | "STOPPED")),
+            since: verdict.since,
+            needs_attention,
+            error: verdict.error.as_object().map(ErrorObject::of),
+            warnings: warnings.map(str::to_owned).collect(),
+            stale_tables: Some(stale),
+            incomplete_copy: Some(is_incomplete),
+            rate: trend.and_then(|it| it.rate),
+            lag_seconds: sample.lag_seconds,
+            lag_bytes: behind.or(hold["facts"]["behind_bytes"].as_str()).map(str::to_owned),
+            lag_records: connector.lag_records.map(|it| it.to_string()),
+            records: connector.records.map(|it| it.to_string()),
+            skipped: connector.skipped.to_string(),
+            hold: Hold::of(hold),
+            dead_letters: dead_letters.as_str().map(str::to_owned),
+            dead_letter_topic: connector.dead_letter_topic.clone()
+        })
     }
 }

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use highwater_api::streams::StreamStatus;
 use highwater_control::cluster::Cluster;
 use highwater_kafka::OffsetSpec;
 use jiff::Timestamp;
-use serde_json::Value;
 use tokio::time::timeout;
 
 use super::assessment::BEHIND_SECONDS;
@@ -16,20 +16,19 @@ use super::assessment::BEHIND_SECONDS;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sets `behind` in each stream's entry. It is null if the log does not answer in time.
-pub(super) async fn mark_behind(cluster: &Cluster, streams: &mut [Value]) {
+pub(super) async fn mark_behind(cluster: &Cluster, streams: &mut [StreamStatus]) {
     let asked = streams.iter().map(|stream| timeout(TIMEOUT, is_behind(cluster, stream)));
     let answers = join_all(asked).await;
     for (stream, answer) in streams.iter_mut().zip(answers) {
-        stream["behind"] = answer.ok().flatten().into();
+        stream.behind = Some(answer.ok().flatten());
     }
 }
 
 /// Returns true if a client has yet to receive more offsets than the recent ones.
-async fn is_behind(Cluster { reader, .. }: &Cluster, stream: &Value) -> Option<bool> {
-    let lag = stream["slowest_clients"][0]["lag"].as_str().and_then(|lag| lag.parse::<i64>().ok());
+async fn is_behind(Cluster { reader, .. }: &Cluster, stream: &StreamStatus) -> Option<bool> {
+    let lag = stream.largest_lag().and_then(|lag| lag.parse::<i64>().ok());
     let Some(lag) = lag.filter(|lag| *lag > 0) else { return Some(false) };
-    let topic = stream["topic"].as_str()?;
-    let partition = i32::try_from(stream["partition"].as_i64()?).ok()?;
+    let (topic, partition) = (stream.topic.as_deref()?, stream.partition?);
     let since_ms = Timestamp::now().as_millisecond() - (BEHIND_SECONDS * 1e3) as i64;
     let recent =
         reader.list_offset(topic, partition, OffsetSpec::Timestamp(since_ms)).await.ok()?;

@@ -1,5 +1,7 @@
 //! The entries of a row's history, as the REST API returns them. No I/O.
 
+use highwater_api::build;
+use highwater_api::row_history::{ColumnChange, EntryKind, HistoryEntry};
 use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_control::cluster::time_text;
@@ -16,126 +18,47 @@ pub(super) struct RecordPlace {
     pub(super) offset: i64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum EntryKind {
-    Insert,
-    Update,
-    Delete,
-    KeyChange,
-    /// A snapshot read the row for the first time, or with other values.
-    Snapshot,
-    /// A complete snapshot no longer has the row.
-    Missing,
-    Truncate,
-    Drop,
-    /// The table's definition changed.
-    Schema,
-    /// Changes may be missing or repeated here.
-    Gap,
-}
-
-/// A column that differs. A value is a string, or null for SQL NULL. It is omitted if it is unknown
-/// or the row did not exist.
-#[derive(Debug, Serialize)]
-pub(super) struct Difference {
-    name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    before: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    after: Option<Value>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    truncated: bool,
-}
-
-impl Difference {
-    pub(super) fn new(name: &str, mut before: Option<Value>, mut after: Option<Value>) -> Self {
-        let mut truncated = false;
-        for value in [&mut before, &mut after] {
-            if let Some(Value::String(text)) = value
-                && text.len() > MAX_VALUE_BYTES
-            {
-                text.truncate(text.floor_char_boundary(MAX_VALUE_BYTES));
-                text.push('…');
-                truncated = true;
-            }
-        }
-        Self { name: name.to_owned(), before, after, truncated }
-    }
-
-    fn size(&self) -> usize {
-        let values = self.before.iter().chain(&self.after).filter_map(Value::as_str);
-        self.name.len() + values.map(str::len).sum::<usize>()
-    }
-}
-
-/// The value of one key column.
-#[derive(Debug, Serialize)]
-pub(super) struct KeyValue {
-    pub(super) column: String,
-    pub(super) value: Value,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct Entry {
-    pub(super) kind: EntryKind,
-    /// The time of the commit, or of the snapshot.
-    time: Option<String>,
-    transaction: Option<String>,
-    position: Option<String>,
-    partition: i32,
-    /// `None` if the entry has no record.
-    offset: Option<String>,
-    pub(super) columns: Vec<Difference>,
-    /// The key that the row had before a key change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) old_key: Option<Vec<KeyValue>>,
-    /// The key that the row has after a key change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) new_key: Option<Vec<KeyValue>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) note: Option<String>,
-}
-
-impl Entry {
-    pub(super) fn new(kind: EntryKind, place: RecordPlace, event: &ChangeEvent<'_>) -> Self {
-        Self {
-            time: event.commit_time_us().map(|time| time_text(time.div_euclid(1_000))),
-            transaction: event.hw.xid.clone(),
-            position: Some(event.hw.position.clone()),
-            offset: Some(place.offset.to_string()),
-            ..Self::without_record(kind, place.partition)
+/// Describes a column that differs, and truncates its long values.
+pub(super) fn difference(
+    name: &str,
+    mut before: Option<Value>,
+    mut after: Option<Value>,
+) -> ColumnChange {
+    let mut truncated = false;
+    for value in [&mut before, &mut after] {
+        if let Some(Value::String(text)) = value
+            && text.len() > MAX_VALUE_BYTES
+        {
+            text.truncate(text.floor_char_boundary(MAX_VALUE_BYTES));
+            text.push('…');
+            truncated = true;
         }
     }
+    build!(ColumnChange { name: name.to_owned(), before, after, truncated })
+}
 
-    pub(super) const fn without_record(kind: EntryKind, partition: i32) -> Self {
-        Self {
-            kind,
-            time: None,
-            transaction: None,
-            position: None,
-            partition,
-            offset: None,
-            columns: Vec::new(),
-            old_key: None,
-            new_key: None,
-            note: None,
-        }
-    }
+pub(super) fn entry_of(
+    kind: EntryKind,
+    place: RecordPlace,
+    event: &ChangeEvent<'_>,
+) -> HistoryEntry {
+    build!(HistoryEntry {
+        kind,
+        time: event.commit_time_us().map(|time| time_text(time.div_euclid(1_000))),
+        transaction: event.hw.xid.clone(),
+        position: Some(event.hw.position.clone()),
+        partition: place.partition,
+        offset: Some(place.offset.to_string())
+    })
+}
 
-    pub(super) fn note(self, note: impl Into<String>) -> Self {
-        Self { note: Some(note.into()), ..self }
-    }
-
-    /// Removes the transaction from an entry that is not about its record's change.
-    pub(super) fn outside_transaction(self) -> Self {
-        Self { transaction: None, position: None, ..self }
-    }
-
-    /// Returns the number of bytes in the entry's names and values.
-    pub(super) fn size(&self) -> usize {
-        self.columns.iter().map(Difference::size).sum()
-    }
+/// Returns the number of bytes in an entry's names and values.
+pub(super) fn entry_size(entry: &HistoryEntry) -> usize {
+    let size = |column: &ColumnChange| {
+        let values = column.before.iter().chain(&column.after).filter_map(Value::as_str);
+        column.name.len() + values.map(str::len).sum::<usize>()
+    };
+    entry.columns.iter().map(size).sum()
 }
 
 /// Describes the parts of a schema change that affect how a row reads. The statement itself is

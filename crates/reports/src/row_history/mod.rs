@@ -22,12 +22,13 @@ use axum::extract::{Path, RawQuery, State};
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use highwater_api::build;
+use highwater_api::row_history::{RowHistory, SearchableTables};
 use highwater_control::cluster::Cluster;
 use highwater_control::error::{CommandError, Exit};
 use highwater_kafka::Bootstrap;
 use highwater_worker::Worker;
 use jiff::tz::Offset;
-use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::topics::failed;
@@ -127,25 +128,29 @@ fn since_ms(text: &str) -> Result<i64, CommandError> {
 async fn tables(
     State(searches): State<Arc<Searches>>,
     Path(topic): Path<String>,
-) -> Result<Json<Value>, Response> {
+) -> Result<Json<SearchableTables>, Response> {
     let Searches { cluster, worker, .. } = &*searches;
     let topic = ChangeTopic::open(cluster, worker, &topic).await.map_err(failed)?;
     let catalog = topic.catalog(cluster).await.map_err(failed)?;
-    Ok(Json(json!({ "tables": catalog.json() })))
+    Ok(Json(build!(SearchableTables { tables: catalog.searchable() })))
 }
 
 async fn history(
     State(searches): State<Arc<Searches>>,
     Path(topic): Path<String>,
     RawQuery(query): RawQuery,
-) -> Result<(Extension<Verbatim>, Json<Value>), Response> {
+) -> Result<(Extension<Verbatim>, Json<RowHistory>), Response> {
     let query = Query::parse(&query.unwrap_or_default()).map_err(failed)?;
     let _turn = searches.turns.acquire().await;
     let piece = search(&searches, &topic, &query).await.map_err(failed)?;
     Ok((Extension(Verbatim), Json(piece)))
 }
 
-async fn search(searches: &Searches, name: &str, query: &Query) -> Result<Value, CommandError> {
+async fn search(
+    searches: &Searches,
+    name: &str,
+    query: &Query,
+) -> Result<RowHistory, CommandError> {
     let Searches { cluster, worker, .. } = searches;
     let topic = ChangeTopic::open(cluster, worker, name).await?;
     let partitions = topic.description.partitions;
@@ -171,7 +176,7 @@ async fn search(searches: &Searches, name: &str, query: &Query) -> Result<Value,
     let mut timeline = Timeline::new(&table, &key, cursor.row.clone());
     scan.advance(&mut cursor, &mut timeline, &retained, query.limits).await?;
     let report = Report { topic: &topic, is_compacted, table: &table, key: &key, cursor: &cursor };
-    Ok(report.json(&timeline.entries))
+    Ok(report.response(timeline.entries))
 }
 
 #[cfg(test)]

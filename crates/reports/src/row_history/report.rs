@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use highwater_api::build;
+use highwater_api::row_history::{HistoryEntry, KeyValue, RowHistory, SearchedRange};
 use highwater_control::units::grouped;
 use jiff::Timestamp;
-use serde_json::{Value, json};
 
 use super::cursor::{Cursor, PartitionCursor};
-use super::entry::Entry;
 use super::key::RowKey;
 use super::source::ChangeTopic;
 use super::table::Table;
@@ -41,33 +41,35 @@ fn joined(names: &BTreeSet<String>) -> String {
 
 impl Report<'_> {
     /// Returns the response. `entries` are those that this request found.
-    pub(super) fn json(&self, entries: &[Entry]) -> Value {
+    pub(super) fn response(&self, entries: Vec<HistoryEntry>) -> RowHistory {
         let cursor = self.cursor;
         let key = self.key.0.iter();
-        let key = key.map(|part| json!({ "column": part.column.name, "value": part.typed }));
+        let key = key.map(|part| {
+            build!(KeyValue { column: part.column.name.clone(), value: part.typed.as_str().into() })
+        });
         let range = |(partition, progress): (usize, &PartitionCursor)| {
-            json!({
-                "partition": partition,
-                "start": progress.start.to_string(),
-                "from": progress.from.to_string(),
-                "next": progress.next.to_string(),
-                "end": progress.end.to_string(),
+            build!(SearchedRange {
+                partition,
+                start: progress.start.to_string(),
+                from: progress.from.to_string(),
+                next: progress.next.to_string(),
+                end: progress.end.to_string(),
             })
         };
-        json!({
-            "topic": self.topic.description.name,
-            "table": self.table.name,
-            "key": key.collect::<Value>(),
-            "entries": entries,
-            "changes": cursor.row.changes.to_string(),
-            "summary": summary(&self.topic.description.name, cursor, self.is_compacted),
-            "warnings": self.warnings(),
-            "notes": self.notes(),
-            "hidden_columns": self.table.hidden,
-            "searched": cursor.searched().to_string(),
-            "total": cursor.total().to_string(),
-            "partitions": cursor.partitions.iter().enumerate().map(range).collect::<Value>(),
-            "continue": (!cursor.is_complete()).then(|| cursor.encode()),
+        build!(RowHistory {
+            topic: self.topic.description.name.clone(),
+            table: self.table.name.clone(),
+            key: key.collect(),
+            entries,
+            changes: cursor.row.changes.to_string(),
+            summary: summary(&self.topic.description.name, cursor, self.is_compacted),
+            warnings: self.warnings(),
+            notes: self.notes(),
+            hidden_columns: self.table.hidden.iter().cloned().collect(),
+            searched: cursor.searched().to_string(),
+            total: cursor.total().to_string(),
+            partitions: cursor.partitions.iter().enumerate().map(range).collect(),
+            continuation: (!cursor.is_complete()).then(|| cursor.encode()),
         })
     }
 

@@ -1,5 +1,7 @@
 //! Finds the connector, the table descriptions and the tables that belong to a topic.
 
+use highwater_api::build;
+use highwater_api::row_history::{KeyColumn, SearchableTable};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{Routing, TableDescription, name_parts, schema_topic};
 use highwater_control::cluster::Cluster;
@@ -7,7 +9,6 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::text::{items, plain};
 use highwater_kafka::{ErrorCode, TopicDescription};
 use highwater_worker::{ConnectorSummary, RecordLayout, Worker};
-use serde_json::{Value, json};
 
 use super::table::{Table, find_name};
 use super::unavailable;
@@ -194,17 +195,21 @@ impl Catalog<'_> {
     }
 
     /// Lists the tables with their key columns.
-    pub(super) fn json(&self) -> Value {
+    pub(super) fn searchable(&self) -> Vec<SearchableTable> {
         let entry = |name: &str| {
             let newest = self.newest(name)?;
             let key = newest.columns.iter().filter(|column| column.key);
-            let key =
-                key.map(|column| json!({ "column": column.name, "type": column.source_type }));
-            Some(json!({
-                "table": name,
-                "key": key.collect::<Value>(),
-                "renamed_to": (newest.table != name).then_some(&newest.table),
-                "dropped": newest.identity.is_dropped,
+            let key = key.map(|column| {
+                build!(KeyColumn {
+                    column: column.name.clone(),
+                    type_name: column.source_type.clone()
+                })
+            });
+            Some(build!(SearchableTable {
+                table: name.to_owned(),
+                key: key.collect(),
+                renamed_to: (newest.table != name).then(|| newest.table.clone()),
+                dropped: newest.identity.is_dropped
             }))
         };
         self.names().into_iter().filter_map(entry).collect()

@@ -5,13 +5,15 @@
 
 use std::collections::HashMap;
 
+use highwater_api::build;
+use highwater_api::row_history::{ColumnChange, EntryKind, HistoryEntry, KeyValue};
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::Generation;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::entry::{Difference, Entry, EntryKind, KeyValue, RecordPlace, schema_note};
+use super::entry::{RecordPlace, difference, entry_of, entry_size, schema_note};
 use super::key::{KeyColumn, RowKey, cell};
 use super::table::{Membership, Table, Version};
 
@@ -98,7 +100,7 @@ pub(super) struct Timeline<'a> {
     /// The row's last known values, by column identity.
     values: HashMap<String, KnownValue>,
     sequence: u64,
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<HistoryEntry>,
     /// The number of bytes in the entries' names and values.
     pub(super) size: usize,
 }
@@ -143,7 +145,7 @@ impl<'a> Timeline<'a> {
             "Retention deleted offsets {from} to {} before the search reached them.",
             start - 1
         );
-        self.gap(Entry::without_record(EntryKind::Gap, partition).note(note));
+        self.gap(build!(HistoryEntry { kind: EntryKind::Gap, partition }).note(note));
     }
 
     /// Adds the topic's next event. The caller has dropped duplicates.
@@ -152,7 +154,7 @@ impl<'a> Timeline<'a> {
         if self.state.generation.replace(generation).is_some_and(|former| former != generation) {
             let note = "The connector's position was moved or reset, or its configuration changed. \
                         Changes around this point may be missing or repeated.";
-            let entry = Entry::new(EntryKind::Gap, place, event);
+            let entry = entry_of(EntryKind::Gap, place, event);
             self.gap(entry.outside_transaction().note(note));
         }
         let version = match (event.operation, self.membership(event)) {
@@ -169,7 +171,7 @@ impl<'a> Timeline<'a> {
             }
             (Operation::SnapshotEnd, _) => self.snapshot_end(place, event, version),
             (Operation::Truncate, _) => {
-                let entry = Entry::new(EntryKind::Truncate, place, event);
+                let entry = entry_of(EntryKind::Truncate, place, event);
                 self.remove_all(entry.note("The table was truncated."));
             }
             (Operation::Gap, _) => self.skipped(place, event, version),
@@ -189,12 +191,12 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    fn push(&mut self, entry: Entry) {
-        self.size += entry.size();
+    fn push(&mut self, entry: HistoryEntry) {
+        self.size += entry_size(&entry);
         self.entries.push(entry);
     }
 
-    fn push_change(&mut self, entry: Entry) {
+    fn push_change(&mut self, entry: HistoryEntry) {
         self.state.changes = self.state.changes.saturating_add(1);
         self.push(entry);
     }
@@ -205,7 +207,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Adds an event that removes every row. It counts as a change only if the row was there.
-    fn remove_all(&mut self, entry: Entry) {
+    fn remove_all(&mut self, entry: HistoryEntry) {
         match self.state.presence {
             Presence::Present => self.push_change(entry),
             Presence::Unknown => self.push(entry),
@@ -214,7 +216,7 @@ impl<'a> Timeline<'a> {
         self.set_absent();
     }
 
-    fn gap(&mut self, entry: Entry) {
+    fn gap(&mut self, entry: HistoryEntry) {
         if self.state.presence == Presence::Absent {
             self.state.presence = Presence::Unknown;
         }
@@ -237,7 +239,7 @@ impl<'a> Timeline<'a> {
         let [code, what] = [&event.envelope.code, &event.envelope.what]
             .map(|it| it.as_deref().unwrap_or_default());
         let note = format!("{subject}. {code}: {what}");
-        self.gap(Entry::new(EntryKind::Gap, place, event).note(note));
+        self.gap(entry_of(EntryKind::Gap, place, event).note(note));
     }
 
     fn snapshot_end(
@@ -260,14 +262,14 @@ impl<'a> Timeline<'a> {
         if self.state.presence == Presence::Present || event.operation == Operation::Tombstone {
             let note = "A snapshot of the table no longer has the row. It was removed before this \
                         time, without a delete record.";
-            self.push_change(Entry::new(EntryKind::Missing, place, event).note(note));
+            self.push_change(entry_of(EntryKind::Missing, place, event).note(note));
         }
         self.set_absent();
     }
 
     fn schema_change(&mut self, place: RecordPlace, event: &ChangeEvent<'_>) {
         let Ok(Some(change)) = event.schema_change() else { return };
-        let entry = |kind| Entry::new(kind, place, event);
+        let entry = |kind| entry_of(kind, place, event);
         let is_own = match self.table.membership(&change.table, Some(change.version)) {
             Membership::Searched(_) => !change.is_displaced,
             // A DDL record may precede its description.
@@ -337,11 +339,11 @@ impl<'a> Timeline<'a> {
     }
 
     fn delete(&mut self, row: &RowEvent<'_>) {
-        let mut entry = Entry::new(EntryKind::Delete, row.place, row.event);
+        let mut entry = entry_of(EntryKind::Delete, row.place, row.event);
         for column in &row.version.columns {
             let sent = row.value(row.before.as_ref(), &column.name);
             let before = sent.or_else(|| self.values.get(&column.identity)?.value.clone());
-            entry.columns.extend(before.map(|it| Difference::new(&column.name, Some(it), None)));
+            entry.columns.extend(before.map(|it| difference(&column.name, Some(it), None)));
         }
         self.push_change(entry);
         self.set_absent();
@@ -358,7 +360,7 @@ impl<'a> Timeline<'a> {
             self.values.clear();
         }
         let is_known = !self.values.is_empty();
-        let mut entry = Entry::new(kind, row.place, row.event);
+        let mut entry = entry_of(kind.clone(), row.place, row.event);
         entry.columns = self.differences(row, if kind == EntryKind::Update { key } else { &[] });
         let note = match kind {
             EntryKind::Update if entry.columns.is_empty() => Some("No visible column differs."),
@@ -385,17 +387,16 @@ impl<'a> Timeline<'a> {
             self.values.clear();
         }
         let columns = row.version.key.as_deref().unwrap_or_default();
-        let mut entry = Entry::new(EntryKind::KeyChange, row.place, row.event);
+        let mut entry = entry_of(EntryKind::KeyChange, row.place, row.event);
         for ((column, old), new) in columns.iter().zip(old).zip(new) {
             if old != new {
-                entry.columns.push(Difference::new(&column.name, Some(cell(old)), Some(cell(new))));
+                entry.columns.push(difference(&column.name, Some(cell(old)), Some(cell(new))));
             }
         }
         entry.columns.extend(self.differences(row, columns));
         let named = |texts: &[&str]| {
-            let value = |(column, json): (&KeyColumn, &&str)| KeyValue {
-                column: column.name.clone(),
-                value: cell(json),
+            let value = |(column, json): (&KeyColumn, &&str)| {
+                build!(KeyValue { column: column.name.clone(), value: cell(json) })
             };
             Some(self.table.key.columns.iter().zip(texts).map(value).collect())
         };
@@ -411,7 +412,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Compares the new values with the old ones that the source sent, or else with the known ones.
-    fn differences(&self, row: &RowEvent<'_>, omitted: &[KeyColumn]) -> Vec<Difference> {
+    fn differences(&self, row: &RowEvent<'_>, omitted: &[KeyColumn]) -> Vec<ColumnChange> {
         let mut differences = Vec::new();
         for column in &row.version.columns {
             let (name, known) = (&column.name, self.values.get(&column.identity));
@@ -425,7 +426,7 @@ impl<'a> Timeline<'a> {
                 None => row.after.is_some() && row.is_unavailable(name),
             };
             if differs && omitted.iter().all(|key| key.name != *name) {
-                differences.push(Difference::new(name, before, after));
+                differences.push(difference(name, before, after));
             }
         }
         differences

@@ -1,6 +1,6 @@
 //! Runs a stream configuration over the newest records of its topic, without storing it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +9,12 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
 use highwater_access::{Session as UserSession, Sight};
+use highwater_api::build;
+use highwater_api::problem::{ErrorDetails, ErrorObject};
+use highwater_api::streams::{PreviewRecord, PreviewWarning, StreamPreview};
 use highwater_cdc::decode::{DedupState, Operation, Overlap};
 use highwater_kafka::ReadRecord;
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::rest::{JSON, checked, json_body};
 use crate::api_error::ApiError;
@@ -41,24 +43,6 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// The stream name in a preview's records. It is not valid, so no stream accepts their `pos`.
 const NAME: &str = "(preview)";
 
-#[derive(Default, Serialize)]
-struct Counts {
-    delivered: usize,
-    excluded: usize,
-}
-
-#[derive(Default, Serialize)]
-struct Preview {
-    #[serde(flatten)]
-    total: Counts,
-    duplicates: usize,
-    tables: BTreeMap<String, Counts>,
-    /// The newest delivered records, newest first.
-    records: VecDeque<Value>,
-    /// The error with which a connection would end at one of the records.
-    error: Option<Value>,
-}
-
 /// Handles a preview. Rules see unmasked values, so the route needs permission to read the topic.
 pub(super) async fn run(
     State(service): State<Arc<Service>>,
@@ -66,7 +50,7 @@ pub(super) async fn run(
     pass: Option<Extension<UserSession>>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<StreamPreview>, ApiError> {
     let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
     if resource.source().topic != topic {
         let what = format!("source does not name the topic {topic}");
@@ -87,7 +71,7 @@ async fn answer(
     service: &Service,
     resource: &Resource,
     sight: Option<Sight>,
-) -> Result<Value, ApiError> {
+) -> Result<StreamPreview, ApiError> {
     let (log, source) = (&service.log, resource.source());
     let mut turn = service.previews.lock().await;
     validate_topic::check(log.as_ref(), resource).await?;
@@ -98,22 +82,26 @@ async fn answer(
     let aliases = TableAliases::new(log.clone(), service.schemas.clone(), source.clone(), wait);
     let context = StreamContext::of(NAME, &topic, resource, sight, None, aliases);
     let mut processor = Processor::new(context, resource.quality_of_service, DedupState::default());
-    let mut preview = Preview::default();
+    let mut preview = StreamPreview::default();
     if let Err(CloseReason::Closed { code, what, remedy, .. }) =
-        preview.examine(service, &mut processor, &records).await
+        examine(&mut preview, service, &mut processor, &records).await
     {
-        preview.error = Some(json!({ "code": code, "what": what, "do": remedy }));
+        preview.error = Some(ErrorObject::of(build!(ErrorDetails {
+            code: code.to_owned(),
+            what,
+            remedy: Some(remedy)
+        })));
     }
     // The checker remembers the source's answer, so that typing cannot load its database.
     if turn.topic != source.topic {
         (turn.topic, turn.checker) = (source.topic, Checker::default());
     }
     let warnings = turn.checker.warnings(resource, &service.schemas, &service.config).await;
-    let warnings =
-        warnings.iter().map(|it| json!({ "code": it.code, "what": it.what, "sql": it.sql }));
-    let mut answer = json!(preview);
-    answer["warnings"] = warnings.collect();
-    Ok(answer)
+    let warnings = warnings
+        .into_iter()
+        .map(|it| build!(PreviewWarning { code: it.code.into(), what: it.what, sql: it.sql }));
+    preview.warnings = warnings.collect();
+    Ok(preview)
 }
 
 /// Returns the newest records of a partition, oldest first.
@@ -134,74 +122,76 @@ async fn newest(service: &Service, source: &TopicPartition) -> Result<Vec<ReadRe
     Ok(records.into())
 }
 
-impl Preview {
-    async fn examine(
-        &mut self,
-        service: &Service,
-        processor: &mut Processor,
-        mut records: &[ReadRecord],
-    ) -> Result<(), CloseReason> {
-        while let [record, later @ ..] = records {
-            let mut batch = processor.begin_batch();
-            let outcome = loop {
-                match processor.take(record, &mut batch)? {
-                    Outcome::NeedsTable(RequiredTable { key, server }) => {
-                        let tables = service.schemas.of_server(&server).await?;
-                        let table = tables.get(&key, service.config.limits.table_wait).await;
-                        let missing =
-                            || CloseReason::undescribed(&key.table, key.version, tables.topic());
-                        processor.describe(&table.ok_or_else(missing)?, &mut batch);
-                    }
-                    Outcome::NeedsAliases(missing) => {
+async fn examine(
+    preview: &mut StreamPreview,
+    service: &Service,
+    processor: &mut Processor,
+    mut records: &[ReadRecord],
+) -> Result<(), CloseReason> {
+    while let [record, later @ ..] = records {
+        let mut batch = processor.begin_batch();
+        let outcome = loop {
+            match processor.take(record, &mut batch)? {
+                Outcome::NeedsTable(RequiredTable { key, server }) => {
+                    let tables = service.schemas.of_server(&server).await?;
+                    let table = tables.get(&key, service.config.limits.table_wait).await;
+                    let missing =
+                        || CloseReason::undescribed(&key.table, key.version, tables.topic());
+                    processor.describe(&table.ok_or_else(missing)?, &mut batch);
+                }
+                Outcome::NeedsAliases(missing) => {
+                    processor.context().load_aliases(&missing).await?;
+                }
+                Outcome::NeedsOverlap(_) => processor.recall(Overlap::default()),
+                Outcome::NeedsEnd(mut extent) => {
+                    while let Some(missing) = processor.extend(&mut extent, later)? {
                         processor.context().load_aliases(&missing).await?;
                     }
-                    Outcome::NeedsOverlap(_) => processor.recall(Overlap::default()),
-                    Outcome::NeedsEnd(mut extent) => {
-                        while let Some(missing) = processor.extend(&mut extent, later)? {
-                            processor.context().load_aliases(&missing).await?;
-                        }
-                        processor.learn(extent);
-                    }
-                    outcome => break outcome,
+                    processor.learn(extent);
                 }
-            };
-            self.count(record, &outcome);
-            self.keep(record, batch);
-            records = later;
-        }
-        Ok(())
-    }
-
-    fn count(&mut self, record: &ReadRecord, outcome: &Outcome) {
-        let Ok(change) = decode(record) else { return };
-        // These records are delivered as part of another one.
-        let is_part = change.operation == Operation::Tombstone
-            || change.operation == Operation::Delete && change.other_key.is_some();
-        if *outcome == Outcome::Suppressed {
-            self.duplicates += 1;
-        } else if *outcome == Outcome::Sent || !is_part {
-            let table = change.qualified_table().unwrap_or_default().to_owned();
-            for counts in [&mut self.total, self.tables.entry(table).or_default()] {
-                match outcome {
-                    Outcome::Sent => counts.delivered += 1,
-                    _ => counts.excluded += 1,
-                }
+                outcome => break outcome,
             }
-        }
+        };
+        count(preview, record, &outcome);
+        keep(preview, record, batch);
+        records = later;
     }
+    Ok(())
+}
 
-    fn keep(&mut self, record: &ReadRecord, batch: Batch) {
-        let offset = record.offset.to_string();
-        for piece in batch.into_pieces() {
-            let Piece::Run(run) = piece else { continue };
-            let sent: Vec<Value> = match run.text.len() > MAX_SHOWN_BYTES {
-                true => vec![Value::Null],
-                false => serde_json::from_slice(&run.text).unwrap_or_default(),
-            };
-            for sent in sent {
-                self.records.push_front(json!({ "offset": offset, "record": sent }));
-            }
+fn count(preview: &mut StreamPreview, record: &ReadRecord, outcome: &Outcome) {
+    let Ok(change) = decode(record) else { return };
+    // These records are delivered as part of another one.
+    let is_part = change.operation == Operation::Tombstone
+        || change.operation == Operation::Delete && change.other_key.is_some();
+    if *outcome == Outcome::Suppressed {
+        preview.duplicates += 1;
+    } else if *outcome == Outcome::Sent || !is_part {
+        let table = change.qualified_table().unwrap_or_default().to_owned();
+        let counts = preview.tables.entry(table).or_default();
+        if *outcome == Outcome::Sent {
+            counts.delivered += 1;
+            preview.delivered += 1;
+        } else {
+            counts.excluded += 1;
+            preview.excluded += 1;
         }
-        self.records.truncate(SHOWN);
     }
+}
+
+fn keep(preview: &mut StreamPreview, record: &ReadRecord, batch: Batch) {
+    let offset = record.offset.to_string();
+    for piece in batch.into_pieces() {
+        let Piece::Run(run) = piece else { continue };
+        let sent: Vec<Value> = match run.text.len() > MAX_SHOWN_BYTES {
+            true => vec![Value::Null],
+            false => serde_json::from_slice(&run.text).unwrap_or_default(),
+        };
+        for sent in sent {
+            preview
+                .records
+                .push_front(build!(PreviewRecord { offset: offset.clone(), record: sent }));
+        }
+    }
+    preview.records.truncate(SHOWN);
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use serde_json::{Value, json};
+use highwater_api::build;
+use highwater_api::problem::ErrorObject;
+use highwater_api::streams::{ClientLag, StreamList, StreamSession, StreamStatus, TrailOffsets};
 
 use crate::api_error::ApiError;
 use crate::registry::{SessionStatus, Stream};
@@ -16,8 +18,8 @@ use crate::source::log::TopicPartition;
 const SLOWEST_CLIENTS: usize = 5;
 
 /// Returns a status summary of every stream.
-pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<Value> {
-    Json(json!({"streams": all(&service)}))
+pub(crate) async fn list(State(service): State<Arc<Service>>) -> Json<StreamList> {
+    Json(build!(StreamList { streams: all(&service) }))
 }
 
 /// Checks the streams whose warnings are old, in the background and one at a time, so that an
@@ -34,15 +36,15 @@ fn refresh_warnings(service: Arc<Service>) {
     });
 }
 
-pub(crate) fn all(service: &Arc<Service>) -> Vec<Value> {
+pub(crate) fn all(service: &Arc<Service>) -> Vec<StreamStatus> {
     refresh_warnings(service.clone());
-    let mut streams: Vec<Value> =
+    let mut streams: Vec<StreamStatus> =
         service.registry.all().iter().map(|stream| brief(stream)).collect();
     streams.extend(service.registry.unreadable().iter().map(|unreadable| {
-        json!({
-            "name": unreadable.stream,
-            "activity": "unavailable: the stored stream definition cannot be read",
-            "error": unreadable.error().to_json(),
+        build!(StreamStatus {
+            name: unreadable.stream.clone(),
+            activity: "unavailable: the stored stream definition cannot be read".to_owned(),
+            error: Some(ErrorObject::of(unreadable.error().to_json()))
         })
     }));
     streams
@@ -52,14 +54,14 @@ pub(crate) fn all(service: &Arc<Service>) -> Vec<Value> {
 pub(crate) async fn show(
     State(service): State<Arc<Service>>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<StreamStatus>, ApiError> {
     let stream = service.stream(&name).await?;
     let mut status = brief(&stream);
     let sessions = stream.sessions();
-    status["sessions"] = sessions.iter().map(|session| describe(session)).collect();
-    status["trail"] = trail(&service, &stream.resource.source()).await;
-    status["warnings"] =
-        service.warnings(&stream).await.into_iter().map(|warning| warning.what).collect();
+    status.sessions = Some(sessions.iter().map(|session| describe(session)).collect());
+    status.trail = Some(trail(&service, &stream.resource.source()).await);
+    status.warnings =
+        Some(service.warnings(&stream).await.into_iter().map(|warning| warning.what).collect());
     Ok(Json(status))
 }
 
@@ -71,25 +73,27 @@ pub(crate) async fn retention(
     Ok(Json(retention::measure(service.log.as_ref(), &*service.stream(&name).await?).await?))
 }
 
-fn brief(stream: &Stream) -> Value {
+fn brief(stream: &Stream) -> StreamStatus {
     let sessions = stream.sessions();
     let source = stream.resource.source();
     let mut clients: Vec<_> = sessions.iter().map(|it| (it.lag(), &it.consumer)).collect();
     clients.sort_by_key(|(lag, _)| std::cmp::Reverse(*lag));
     let slowest = clients.iter().take(SLOWEST_CLIENTS);
-    let slowest =
-        slowest.map(|(lag, name)| json!({"consumer": name, "lag": lag.map(|it| it.to_string())}));
-    json!({
-        "name": stream.name,
-        "topic": source.topic,
-        "partition": source.partition,
-        "contract": stream.resource.contract().to_string(),
-        "qualityOfService": stream.resource.quality_of_service,
-        "connections": sessions.len(),
-        "records_sent": sessions.iter().map(|session| session.progress.lock().records).sum::<u64>().to_string(),
-        "activity": activity(&sessions),
-        "warnings": stream.checker.latest(),
-        "slowest_clients": slowest.collect::<Value>(),
+    let slowest = slowest.map(|&(lag, name)| {
+        build!(ClientLag { consumer: name.clone(), lag: lag.map(|it| it.to_string()) })
+    });
+    let sent: u64 = sessions.iter().map(|session| session.progress.lock().records).sum();
+    build!(StreamStatus {
+        name: stream.name.clone(),
+        topic: Some(source.topic),
+        partition: Some(source.partition),
+        contract: Some(stream.resource.contract().to_string()),
+        quality_of_service: Some(stream.resource.quality_of_service.name().to_owned()),
+        connections: Some(sessions.len()),
+        records_sent: Some(sent.to_string()),
+        activity: activity(&sessions),
+        warnings: Some(stream.checker.latest()),
+        slowest_clients: Some(slowest.collect())
     })
 }
 
@@ -109,38 +113,36 @@ fn activity(sessions: &[Arc<SessionStatus>]) -> String {
     }
 }
 
-/// Returns a connection's status as JSON. 64-bit numbers are written as strings, because JavaScript
-/// would round them (rule U1 in `docs/reference/invariants.md`).
-fn describe(session: &SessionStatus) -> Value {
+fn describe(session: &SessionStatus) -> StreamSession {
     let progress = *session.progress.lock();
-    json!({
-        "id": session.id.to_string(),
-        "since": session.since,
-        "consumer": session.consumer,
-        "begin": session.begin,
-        "shard": session.shard.map(|shard| shard.to_string()),
-        "qualityOfService": session.quality_of_service,
-        "last_sent_offset": progress.last_sent.map(|offset| offset.to_string()),
-        "next_offset": progress.next.to_string(),
-        "lag": session.lag().map(|lag| lag.to_string()),
-        "records_sent": progress.records.to_string(),
-        "bytes_sent": progress.bytes.to_string(),
-        "duplicates_suppressed": progress.suppressed.to_string(),
+    build!(StreamSession {
+        id: session.id.to_string(),
+        since: session.since.clone(),
+        consumer: session.consumer.clone(),
+        begin: session.begin.to_owned(),
+        shard: session.shard.map(|shard| shard.to_string()),
+        quality_of_service: session.quality_of_service.name().to_owned(),
+        last_sent_offset: progress.last_sent.map(|offset| offset.to_string()),
+        next_offset: progress.next.to_string(),
+        lag: session.lag().map(|lag| lag.to_string()),
+        records_sent: progress.records.to_string(),
+        bytes_sent: progress.bytes.to_string(),
+        duplicates_suppressed: progress.suppressed.to_string(),
     })
 }
 
-/// Returns the start and end offsets (watermarks) of a stream's topic partition as JSON, or the
+/// Returns the start and end offsets (watermarks) of a stream's topic partition, or the
 /// error that prevented reading them.
-async fn trail(service: &Service, source: &TopicPartition) -> Value {
+async fn trail(service: &Service, source: &TopicPartition) -> TrailOffsets {
     match service.log.watch(source).await {
         Ok(edges) => {
             let edges = *edges.borrow();
-            json!({
-                "log_start": edges.log_start.to_string(),
-                "high_watermark": edges.high_watermark.to_string(),
-                "last_stable": edges.last_stable.to_string(),
+            build!(TrailOffsets {
+                log_start: Some(edges.log_start.to_string()),
+                high_watermark: Some(edges.high_watermark.to_string()),
+                last_stable: Some(edges.last_stable.to_string()),
             })
         }
-        Err(error) => json!({"unknown": error.to_string()}),
+        Err(error) => build!(TrailOffsets { unknown: Some(error.to_string()) }),
     }
 }

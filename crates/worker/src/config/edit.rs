@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::{is_connection_string, url_passwords};
-use serde::Serialize;
 
 use super::masking::{is_secret, masked};
 use crate::plugins::{Plugin, Properties};
@@ -61,11 +60,11 @@ pub(crate) fn patched(mut properties: Properties, patch: &Patch) -> Properties {
 }
 
 /// One changed key, with its secrets masked. `None` means that the key is not set.
-#[derive(PartialEq, Eq, Debug, Serialize)]
+#[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Change {
-    key: String,
-    before: Option<String>,
-    after: Option<String>,
+    pub(crate) key: String,
+    pub(crate) before: Option<String>,
+    pub(crate) after: Option<String>,
 }
 
 impl Change {
@@ -84,17 +83,17 @@ impl Change {
 }
 
 /// The difference that a patch makes.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) struct Difference {
     /// The stored configuration, masked.
-    stored: Properties,
-    changes: Vec<Change>,
+    pub(crate) stored: Properties,
+    pub(crate) changes: Vec<Change>,
     /// The keys of either configuration whose whole value is a secret.
-    secret_keys: Vec<String>,
+    pub(crate) secret_keys: Vec<String>,
     /// The changed keys that name a server, or that may let another server pose as it.
-    new_addresses: Vec<String>,
+    pub(crate) new_addresses: Vec<String>,
     /// The keys whose stored secrets, or references to secrets, the patch keeps.
-    kept_secrets: Vec<String>,
+    pub(crate) kept_secrets: Vec<String>,
 }
 
 impl Difference {

@@ -2,7 +2,8 @@
 
 use axum::Json;
 use axum::extract::State;
-use serde_json::json;
+use highwater_api::build;
+use highwater_api::delivery::{Attempt, Attempts};
 
 use super::request::Segments;
 use super::{Answer, App};
@@ -15,21 +16,34 @@ pub(crate) const TEST: &str = "/highwater/v1/connectors/{connector}/test";
 pub(crate) async fn list(
     State(herder): App,
     Segments((name, task)): Segments<(String, u32)>,
-) -> Answer {
+) -> Answer<Attempts> {
     herder.sink_pipeline(&name)?;
     let missing =
         || Refusal::Unknown(ResourceKind::Task, format!("Connector {name} has no task {task}"));
     let meter = herder.shared.meters.of(&name, task).ok_or_else(missing)?;
     let attempts = meter.attempts.lock().newest_first();
-    Ok(Json(json!({ "attempts": attempts })))
+    Ok(Json(build!(Attempts { attempts: attempts.into_iter().map(body).collect() })))
 }
 
-pub(crate) async fn test(State(herder): App, Segments(name): Segments<String>) -> Answer {
+pub(crate) async fn test(State(herder): App, Segments(name): Segments<String>) -> Answer<Attempt> {
     let sink =
         herder.sink_pipeline(&name)?.fresh(&herder.config).await.map_err(Refusal::Connector)?;
     let sent = sink.connector.send_test(&sink.config).await;
     let attempt = sent.map_err(|error| Refusal::Connector(sink.redactor.error(error)))?;
     let attempt =
         attempt.ok_or_else(|| Refusal::BadRequest(format!("Connector {name} is not a webhook")))?;
-    Ok(Json(json!(shortened(sink.redactor.attempt(attempt)))))
+    Ok(Json(body(shortened(sink.redactor.attempt(attempt)))))
+}
+
+fn body(sent: highwater_connector::Attempt) -> Attempt {
+    build!(Attempt {
+        at: sent.at,
+        id: sent.id,
+        method: sent.method,
+        records: sent.records,
+        status: sent.status,
+        error: sent.error,
+        duration_ms: sent.duration_ms,
+        response: sent.response
+    })
 }

@@ -2,22 +2,15 @@
 
 use axum::Json;
 use axum::extract::State;
-use serde::Deserialize;
-use serde_json::json;
+use highwater_api::build;
+use highwater_api::snapshots::{self, Barrier, BarrierRequest, StaleTable};
 
 use super::request::{Body, Form, Segments};
 use super::{Answer, App};
 use crate::herder::{BarrierState, Refusal, TrailEnd};
-use crate::status::{Ticket, stale_json};
+use crate::status::Ticket;
 
 pub(crate) const PATH: &str = "/highwater/v1/connectors/{connector}/barrier";
-
-/// The body of a request for a barrier.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct BarrierRequest {
-    barrier: Option<String>,
-}
 
 impl Form for BarrierRequest {
     const FORM: &'static str = r#"{}, or {"barrier": ID} with the ID of the previous response"#;
@@ -26,8 +19,8 @@ impl Form for BarrierRequest {
 pub(crate) async fn wait(
     State(herder): App,
     Segments(name): Segments<String>,
-    Body(BarrierRequest { barrier }): Body<BarrierRequest>,
-) -> Answer {
+    Body(BarrierRequest { barrier, .. }): Body<BarrierRequest>,
+) -> Answer<Barrier> {
     let invalid = || Refusal::Unreadable {
         why: "\"barrier\" is not the ID of a barrier".to_owned(),
         form: BarrierRequest::FORM,
@@ -36,16 +29,24 @@ pub(crate) async fn wait(
     Ok(Json(match herder.barrier(&name, ticket).await? {
         BarrierState::Waiting { ticket, activity } => {
             let ticket = ticket.as_ref().map(Ticket::to_string);
-            json!({ "state": "waiting", "barrier": ticket, "activity": activity })
+            build!(Barrier {
+                state: snapshots::BarrierState::Waiting,
+                barrier: Some(ticket),
+                activity: Some(activity)
+            })
         }
         BarrierState::Reached { trail, stale_tables } => {
-            let mut answer = json!({ "state": "reached" });
-            if let Some(TrailEnd { topic, offset }) = trail {
-                answer["trail"] = topic.into();
-                answer["offset"] = offset.to_string().into();
-            }
-            answer["stale_tables"] = stale_json(&stale_tables);
-            answer
+            let (trail, offset) =
+                trail.map(|TrailEnd { topic, offset }| (topic, offset.to_string())).unzip();
+            let stale = stale_tables
+                .into_iter()
+                .map(|stale| build!(StaleTable { table: stale.table, reason: stale.reason }));
+            build!(Barrier {
+                state: snapshots::BarrierState::Reached,
+                trail,
+                offset,
+                stale_tables: Some(stale.collect())
+            })
         }
     }))
 }

@@ -68,7 +68,7 @@ pub(crate) async fn create(
     Body(create): Body<Create>,
 ) -> Result<Response, Refusal> {
     let properties = whole(create.config.unwrap_or_default())?;
-    let name = create.name.0.unwrap_or_default();
+    let name = create.name.into_inner().unwrap_or_default();
     let name = name.trim_matches(|char| BLANK.contains(&char)).to_owned();
     let target = match create.initial_state.as_deref() {
         None => TargetState::Started,
@@ -122,7 +122,7 @@ pub(crate) async fn patch_config(
     Params(condition): Params<Condition>,
     Body(Configuration(given)): Body<Configuration>,
 ) -> Answer {
-    let patch = given.into_iter().map(|(key, Text(value))| (key, value)).collect();
+    let patch = given.into_iter().map(|(key, value)| (key, value.into_inner())).collect();
     herder.check_undeclared(&name)?;
     herder.patch_config(&name, &patch, condition.revision.as_deref()).await?;
     info_json(&herder, &name).map(Json)

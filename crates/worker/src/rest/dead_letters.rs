@@ -2,13 +2,16 @@
 
 use axum::Json;
 use axum::extract::State;
+use highwater_api::build;
+use highwater_api::delivery::{
+    DeadLetter, DeadLetterIds, DeadLetterQuery, DeadLetterResults, DeadLetters, LetterResolution,
+    LetterResult, LetterState, ReplayMethod,
+};
 use highwater_cdc::decode::key_columns;
 use highwater_connector::Replay;
 use jiff::Timestamp;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::request::{Body, Form, Params, Segments, truth};
+use super::request::{Body, Form, Params, Segments};
 use super::{Answer, App};
 use crate::dead_letters::{Letter, LetterId};
 use crate::herder::{Herder, LetterOutcome, Refusal, Resolution};
@@ -27,22 +30,7 @@ const READ_AGAIN: &str = "The source reads the current rows, so no newer row is 
     consumer of its topic receives them. The letters stay pending until the read completes. \
     A row that fails again becomes a new dead letter.";
 
-#[derive(Deserialize)]
-pub(crate) struct Page {
-    after: Option<String>,
-    limit: Option<usize>,
-    /// Whether resolved letters are listed too.
-    #[serde(default, deserialize_with = "truth")]
-    all: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Selection {
-    ids: Vec<String>,
-}
-
-impl Form for Selection {
+impl Form for DeadLetterIds {
     const FORM: &'static str = r#"{"ids": ["ID", …]}"#;
 }
 
@@ -61,13 +49,13 @@ fn checked_count(count: usize) -> Result<usize, Refusal> {
 pub(crate) async fn list(
     State(herder): App,
     Segments(name): Segments<String>,
-    Params(page): Params<Page>,
-) -> Answer {
+    Params(page): Params<DeadLetterQuery>,
+) -> Answer<DeadLetters> {
     let limit = checked_count(page.limit.unwrap_or(DEFAULT_LETTERS))?;
     let from = page.after.as_deref().map(letter_id).transpose()?.map(LetterId::next);
     let (queue, mut letters) = (herder.dead_letter_queue(&name).await?, Vec::new());
     let mut add = |letter| {
-        letters.push(letter_json(&letter));
+        letters.push(listed(&letter));
         letters.len() <= limit
     };
     queue.scan(from.unwrap_or_default(), page.all, &mut add).await.map_err(Refusal::Unread)?;
@@ -76,61 +64,61 @@ pub(crate) async fn list(
     let pending = herder.count_dead_letters(&name).await?;
     let sink = herder.sink_pipeline(&name)?;
     let replay = match sink.connector.replay(&sink.config) {
-        Replay::Unsupported(_) => "unsupported",
-        Replay::Resend(_) => "resend",
-        Replay::Reread { .. } => "reread",
+        Replay::Unsupported(_) => ReplayMethod::Unsupported,
+        Replay::Resend(_) => ReplayMethod::Resend,
+        Replay::Reread { .. } => ReplayMethod::Reread,
     };
-    Ok(Json(json!({
-        "topic": queue.topic,
-        "pending": pending.to_string(),
-        "replay": replay,
-        "next": letters.last().filter(|_| has_more).map(|last| &last["id"]),
-        "dead_letters": letters,
+    Ok(Json(build!(DeadLetters {
+        topic: queue.topic.clone(),
+        pending: pending.to_string(),
+        replay,
+        next: letters.last().filter(|_| has_more).map(|last| last.id.clone()),
+        dead_letters: letters
     })))
 }
 
-fn letter_json(letter: &Letter) -> Value {
+fn listed(letter: &Letter) -> DeadLetter {
     let cause = letter.cause.as_ref();
     let key = letter.record.key.as_deref().map(|key| {
         let key = key_columns(key).map_or(key, |columns| columns.get().as_bytes());
-        String::from_utf8_lossy(&key[..key.len().min(MAX_KEY_BYTES)])
+        String::from_utf8_lossy(&key[..key.len().min(MAX_KEY_BYTES)]).into_owned()
     });
-    json!({
-        "id": letter.id.to_string(),
-        "at": Timestamp::from_millisecond(letter.record.timestamp).ok().map(|at| format!("{at:.0}")),
-        "state": if letter.is_resolved { "resolved" } else { "pending" },
-        "code": cause.map(|cause| &cause.code),
-        "what": cause.map(|cause| &cause.what),
-        "topic": cause.map(|cause| &cause.origin.topic),
-        "partition": cause.map(|cause| cause.origin.partition),
-        "offset": cause.map(|cause| cause.origin.offset.to_string()),
-        "table": letter.change().and_then(|change| change.table),
-        "key": key,
+    build!(DeadLetter {
+        id: letter.id.to_string(),
+        at: Timestamp::from_millisecond(letter.record.timestamp).ok().map(|at| format!("{at:.0}")),
+        state: if letter.is_resolved { LetterState::Resolved } else { LetterState::Pending },
+        code: cause.map(|cause| cause.code.clone()),
+        what: cause.map(|cause| cause.what.clone()),
+        topic: cause.map(|cause| cause.origin.topic.clone()),
+        partition: cause.map(|cause| cause.origin.partition),
+        offset: cause.map(|cause| cause.origin.offset.to_string()),
+        table: letter.change().and_then(|change| change.table),
+        key
     })
 }
 
 pub(crate) async fn replay(
     State(herder): App,
     Segments(name): Segments<String>,
-    Body(selection): Body<Selection>,
-) -> Answer {
+    Body(selection): Body<DeadLetterIds>,
+) -> Answer<DeadLetterResults> {
     resolve(&herder, &name, &selection, Resolution::Replay).await
 }
 
 pub(crate) async fn dismiss(
     State(herder): App,
     Segments(name): Segments<String>,
-    Body(selection): Body<Selection>,
-) -> Answer {
+    Body(selection): Body<DeadLetterIds>,
+) -> Answer<DeadLetterResults> {
     resolve(&herder, &name, &selection, Resolution::Dismiss).await
 }
 
 async fn resolve(
     herder: &Herder,
     name: &str,
-    Selection { ids }: &Selection,
+    DeadLetterIds { ids, .. }: &DeadLetterIds,
     resolution: Resolution,
-) -> Answer {
+) -> Answer<DeadLetterResults> {
     checked_count(ids.len())?;
     let ids = ids.iter().map(|id| letter_id(id)).collect::<Result<_, _>>()?;
     let outcomes = Box::pin(herder.resolve_dead_letters(name, &ids, resolution)).await?;
@@ -139,12 +127,21 @@ async fn resolve(
         LetterOutcome::Requested(_) => Some(READ_AGAIN),
         _ => None,
     });
-    let results = outcomes.iter().map(|(id, outcome)| {
-        let mut result = json!(outcome);
-        result["id"] = id.to_string().into();
-        result
-    });
-    let remaining: Value =
-        ids.iter().filter(|id| !outcomes.contains_key(id)).map(LetterId::to_string).collect();
-    Ok(Json(json!({ "note": note, "remaining": remaining, "results": results.collect::<Value>() })))
+    let remaining = ids.iter().filter(|id| !outcomes.contains_key(id));
+    Ok(Json(build!(DeadLetterResults {
+        note: note.map(str::to_owned),
+        remaining: remaining.map(LetterId::to_string).collect(),
+        results: outcomes.into_iter().map(|(id, outcome)| result(id, outcome)).collect()
+    })))
+}
+
+fn result(id: LetterId, outcome: LetterOutcome) -> LetterResult {
+    let (state, detail) = match outcome {
+        LetterOutcome::Delivered => (LetterResolution::Delivered, None),
+        LetterOutcome::Excluded => (LetterResolution::Excluded, None),
+        LetterOutcome::Requested(read) => (LetterResolution::Requested, Some(read)),
+        LetterOutcome::Dismissed => (LetterResolution::Dismissed, None),
+        LetterOutcome::Failed(cause) => (LetterResolution::Failed, Some(cause)),
+    };
+    build!(LetterResult { state, detail, id: id.to_string() })
 }

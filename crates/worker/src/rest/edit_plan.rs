@@ -2,39 +2,41 @@
 
 use axum::Json;
 use axum::extract::State;
-use serde::Deserialize;
+use highwater_api::build;
+use highwater_api::edits::{EditPlan, EditQuery, KeyChange, KeyProblem};
 use serde_json::json;
 
-use super::request::{Body, Configuration, Params, Segments, Text, truth};
+use super::request::{Body, Configuration, Params, Segments};
 use super::{Answer, App};
 
 pub(crate) const PATH: &str = "/highwater/v1/connectors/{connector}/config/plan";
 
-/// The query of a plan.
-#[derive(Deserialize)]
-pub(crate) struct Options {
-    /// Whether to contact the source or target with the new configuration.
-    #[serde(default, deserialize_with = "truth")]
-    connect: bool,
-    /// The revision that the configuration must still have.
-    revision: Option<String>,
-}
-
 pub(crate) async fn plan(
     State(herder): App,
     Segments(name): Segments<String>,
-    Params(options): Params<Options>,
+    Params(options): Params<EditQuery>,
     Body(Configuration(given)): Body<Configuration>,
-) -> Answer {
-    let patch = given.into_iter().map(|(key, Text(value))| (key, value)).collect();
+) -> Answer<EditPlan> {
+    let patch = given.into_iter().map(|(key, value)| (key, value.into_inner())).collect();
     let planned = herder.plan_edit(&name, &patch, options.revision.as_deref(), options.connect);
     let plan = Box::pin(planned).await?;
-    let problems = plan.problems.iter().map(|it| json!({ "key": it.key, "message": it.message }));
-    let mut answer = json!(plan.difference);
-    answer["revision"] = json!(plan.revision);
-    answer["declared_in"] = json!(plan.declared_in);
-    answer["problems"] = problems.collect();
-    answer["warnings"] = json!(plan.warnings);
-    answer["findings"] = json!(plan.findings);
-    Ok(Json(answer))
+    let difference = plan.difference;
+    let changes = difference
+        .changes
+        .into_iter()
+        .map(|it| build!(KeyChange { key: it.key, before: it.before, after: it.after }));
+    let problems =
+        plan.problems.into_iter().map(|it| build!(KeyProblem { key: it.key, message: it.message }));
+    Ok(Json(build!(EditPlan {
+        stored: difference.stored,
+        changes: changes.collect(),
+        secret_keys: difference.secret_keys,
+        new_addresses: difference.new_addresses,
+        kept_secrets: difference.kept_secrets,
+        revision: plan.revision,
+        declared_in: plan.declared_in,
+        problems: problems.collect(),
+        warnings: plan.warnings,
+        findings: plan.findings.map(|all| all.iter().map(|finding| json!(finding)).collect())
+    })))
 }

@@ -38,7 +38,7 @@ pub(crate) async fn set(
     Params(query): Params<ScopeQuery>,
     Body(mut given): Body<Given>,
 ) -> Result<Response, Refusal> {
-    let wanted = given.remove("level").and_then(|level| level.0).ok_or_else(|| {
+    let wanted = given.remove("level").and_then(|level| level.into_inner()).ok_or_else(|| {
         Refusal::BadRequest("Desired 'level' parameter was not specified in request.".to_owned())
     })?;
     let level = LogLevel::from_name(&wanted).ok_or_else(|| {

@@ -45,7 +45,7 @@ use forward::forwarded;
 pub(crate) type App = State<Arc<Herder>>;
 
 /// A handler's JSON response, or the reason for rejecting the request.
-type Answer = Result<Json<Value>, Refusal>;
+type Answer<T = Value> = Result<Json<T>, Refusal>;
 
 /// The authenticated user of a request, for the history of offset moves. The HTTP server adds this
 /// value to the request's extensions, which a client cannot set.
@@ -178,9 +178,9 @@ mod tests {
 
     #[test]
     fn openapi_document_lists_every_route() {
-        let served: BTreeSet<_> = routes().into_iter().map(|(path, _)| path).collect();
-        let named: BTreeSet<_> =
-            openapi::OPERATIONS.iter().map(|operation| operation.path).collect();
+        let served: BTreeSet<_> = routes().into_iter().map(|(path, _)| path.to_owned()).collect();
+        let document = openapi::whole(None);
+        let named: BTreeSet<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
         assert_eq!(served, named);
     }
 }

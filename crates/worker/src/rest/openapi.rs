@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use axum::Json;
+use axum::{Extension, Json};
+use highwater_api::openapi::{AllRoutes, describe};
+use highwater_api::routes::{ROUTES, Route};
 use serde_json::{Map, Value, json};
 
-use super::{attempts, barrier, dead_letters, edit_plan, moves, schemas, snapshots};
+use super::schemas;
 
 /// One HTTP method on one path.
-pub(crate) struct Operation {
-    pub(crate) path: &'static str,
+struct Operation {
+    path: &'static str,
     method: &'static str,
     summary: &'static str,
     /// The success statuses, each with the schema name of its body.
@@ -72,8 +74,8 @@ impl Operation {
 
 const CONNECTOR: &str = "/connectors/{connector}";
 
-/// All operations, grouped by path.
-pub(crate) const OPERATIONS: &[Operation] = &[
+/// The operations outside `/highwater/v1`, grouped by path.
+const OPERATIONS: &[Operation] = &[
     operation("get", "/", "Get the version and cluster ID", &[(200, "Worker")]),
     operation(
         "get",
@@ -152,15 +154,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .asked(&["revision"])
     .taking("GivenConfig"),
     operation(
-        "post",
-        edit_plan::PATH,
-        "Preview a patch of the configuration",
-        &[(200, "EditPlan")],
-    )
-    .refused(&[404, 409])
-    .asked(&["connect", "revision"])
-    .taking("GivenConfig"),
-    operation(
         "get",
         "/connectors/{connector}/status",
         "Get a connector's status",
@@ -237,24 +230,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .refused(&[400, 404, 409])
     .asked(&["allowSkip", "reason"]),
     operation(
-        "post",
-        moves::PLAN,
-        "Plan a move of the offsets; changes nothing",
-        &[(200, "MovePlan")],
-    )
-    .refused(&[404, 409])
-    .taking("MoveRequest"),
-    operation("post", moves::APPLY, "Stop the connector and apply a plan", &[(200, "MoveResult")])
-        .refused(&[404, 409])
-        .taking("MoveApproval"),
-    operation(
-        "get",
-        moves::HISTORY,
-        "List the last 50 moves of the offsets",
-        &[(200, "MoveHistory")],
-    )
-    .refused(&[404]),
-    operation(
         "get",
         "/connectors/{connector}/reports/{report}",
         "Get a report from the connector's source",
@@ -269,49 +244,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .refused(&[404, 409])
     .taking("OfSource"),
-    operation(
-        "post",
-        snapshots::PATH,
-        "Request a snapshot of tables",
-        &[(200, "SnapshotAccepted")],
-    )
-    .refused(&[404, 409])
-    .taking("SnapshotRequest"),
-    operation(
-        "get",
-        snapshots::PATH,
-        "Get the progress of snapshots",
-        &[(200, "SnapshotProgress")],
-    )
-    .refused(&[404]),
-    operation(
-        "delete",
-        snapshots::PATH,
-        "Cancel running and waiting snapshots",
-        &[(200, "SnapshotAccepted")],
-    )
-    .refused(&[404, 409]),
-    operation(
-        "post",
-        barrier::PATH,
-        "Wait until a source has written everything that was committed before the request",
-        &[(200, "Barrier")],
-    )
-    .refused(&[404, 409])
-    .taking("BarrierRequest"),
-    operation("get", dead_letters::LIST, "List a sink's dead letters", &[(200, "DeadLetters")])
-        .refused(&[404])
-        .asked(&["after", "limit", "all"]),
-    operation("post", dead_letters::REPLAY, "Replay dead letters", &[(200, "DeadLetterResults")])
-        .refused(&[404, 409])
-        .taking("DeadLetterIds"),
-    operation("post", dead_letters::DISMISS, "Dismiss dead letters", &[(200, "DeadLetterResults")])
-        .refused(&[404, 409])
-        .taking("DeadLetterIds"),
-    operation("get", attempts::LIST, "List a webhook's latest requests", &[(200, "Attempts")])
-        .refused(&[404, 409]),
-    operation("post", attempts::TEST, "Send a test request to a webhook", &[(200, "Attempt")])
-        .refused(&[404, 409]),
     operation(
         "get",
         "/connectors/{connector}/topics",
@@ -331,7 +263,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// Returns the `Allow` header value for a path.
 pub(crate) fn methods(path: &str) -> String {
     let operations = OPERATIONS.iter().filter(|operation| operation.path == path);
-    let mut names: Vec<_> = operations.map(|operation| operation.method.to_uppercase()).collect();
+    let own = ROUTES.iter().filter(|route| route.path() == path).map(|route| route.method);
+    let mut names: Vec<_> =
+        operations.map(|operation| operation.method).chain(own).map(str::to_uppercase).collect();
     if names.iter().any(|name| name == "GET") {
         names.push("HEAD".to_owned());
     }
@@ -339,11 +273,20 @@ pub(crate) fn methods(path: &str) -> String {
     names.join(", ")
 }
 
-pub(crate) async fn document() -> Json<Value> {
-    Json(whole())
+pub(crate) async fn document(scope: Option<Extension<AllRoutes>>) -> Json<Value> {
+    Json(whole(scope.map(|Extension(all)| all)))
 }
 
-fn whole() -> Value {
+pub(super) fn whole(scope: Option<AllRoutes>) -> Value {
+    let served = super::routes();
+    let is_served =
+        |route: &&Route| scope.is_some() || served.iter().any(|(path, _)| *path == route.path());
+    let mut document = connect_part();
+    describe(&mut document, ROUTES.iter().filter(is_served));
+    document
+}
+
+fn connect_part() -> Value {
     let mut paths = Map::new();
     for operation in OPERATIONS {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
@@ -410,6 +353,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn derived_schemas_exist_and_replace_none_of_kafka_connect() {
+        let document = whole(Some(AllRoutes::default()));
+        let all = &document["components"]["schemas"];
+        for (name, schema) in schemas::all().as_object().unwrap() {
+            assert_eq!(all[name], *schema, "{name}");
+        }
+        for rest in document.to_string().split("#/components/schemas/").skip(1) {
+            let name = rest.split('"').next().unwrap();
+            assert!(all.get(name).is_some(), "{name}");
+        }
+    }
+
+    #[test]
     fn every_schema_of_an_operation_exists() {
         let shapes = schemas::all();
         for operation in OPERATIONS {
@@ -422,7 +378,7 @@ mod tests {
 
     #[test]
     fn responses_use_their_schema_and_errors_the_error_schema() {
-        let paths = whole()["paths"].clone();
+        let paths = whole(None)["paths"].clone();
         let put = &paths["/connectors/{connector}/config"]["put"]["responses"];
         let shape = |status: &str| put[status]["content"]["application/json"]["schema"].clone();
         assert_eq!(shape("201"), schemas::reference("Connector"));

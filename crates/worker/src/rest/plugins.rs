@@ -103,7 +103,7 @@ pub(crate) async fn validate(
 ) -> Answer {
     // A null value counts as an absent key.
     let mut given: Properties =
-        given.into_iter().filter_map(|(key, text)| Some((key, text.0?))).collect();
+        given.into_iter().filter_map(|(key, text)| Some((key, text.into_inner()?))).collect();
     let Some(class) = given.get(keys::CLASS).cloned() else {
         return Err(Refusal::BadRequest("Connector config contains no connector type".to_owned()));
     };

@@ -6,9 +6,9 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use bytes::Bytes;
+pub(crate) use highwater_api::scalar::{Text, truth};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, Deserializer, Error as _};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use crate::herder::Refusal;
 use crate::plugins::Properties;
@@ -55,15 +55,6 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
     }
 }
 
-/// Deserializes a Boolean query parameter. As in Kafka Connect, anything other than `true`
-/// (ignoring case) is false.
-///
-/// # Errors
-/// Only those of the deserializer.
-pub(crate) fn truth<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    Ok(String::deserialize(deserializer)?.eq_ignore_ascii_case("true"))
-}
-
 /// A type of request body.
 pub(crate) trait Form: DeserializeOwned {
     /// The expected form, shown in the error for an invalid body.
@@ -97,23 +88,6 @@ fn is_json(request: &Request) -> bool {
     media.eq_ignore_ascii_case("application/json")
 }
 
-/// A JSON scalar as text, as Kafka Connect reads it. `None` for null.
-#[derive(Default)]
-pub(crate) struct Text(pub(crate) Option<String>);
-
-impl<'de> Deserialize<'de> for Text {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match Value::deserialize(deserializer)? {
-            Value::Null => Ok(Self(None)),
-            Value::String(text) => Ok(Self(Some(text))),
-            scalar @ (Value::Bool(_) | Value::Number(_)) => Ok(Self(Some(scalar.to_string()))),
-            Value::Array(_) | Value::Object(_) => {
-                Err(D::Error::custom("expected a string, found an object or array"))
-            }
-        }
-    }
-}
-
 /// A flat map of [`Text`].
 pub(crate) type Given = BTreeMap<String, Text>;
 
@@ -136,7 +110,7 @@ impl Form for Configuration {
 /// # Errors
 /// A value is null. The error names the key.
 pub(crate) fn whole(given: Given) -> Result<Properties, Refusal> {
-    let text = |(key, Text(value)): (String, Text)| match value {
+    let text = |(key, value): (String, Text)| match value.into_inner() {
         Some(value) => Ok((key, value)),
         None => Err(Refusal::BadRequest(format!(
             "Null value can not be supplied as the configuration value of {key}"

@@ -1,4 +1,4 @@
-//! The schemas of request and response bodies for `GET /openapi.json` (JSON Schema, draft 2020-12).
+//! The schemas of Kafka Connect's bodies for `GET /openapi.json` (JSON Schema, draft 2020-12).
 //! The `highwater` member holds Highwater's additions, whose fields vary.
 
 use serde_json::{Value, json};
@@ -6,95 +6,12 @@ use serde_json::{Value, json};
 /// Returns all schemas by name.
 pub(crate) fn all() -> Value {
     let mut all = json!({});
-    for part in [
-        errors(),
-        worker(),
-        connectors(),
-        states(),
-        offsets(),
-        moves(),
-        edits(),
-        snapshots(),
-        barriers(),
-        dead_letters(),
-        attempts(),
-        plugins(),
-        loggers(),
-    ] {
+    for part in [errors(), worker(), connectors(), states(), offsets(), plugins(), loggers()] {
         if let (Value::Object(all), Value::Object(part)) = (&mut all, part) {
             all.extend(part);
         }
     }
     all
-}
-
-fn edits() -> Value {
-    let change = json!({ "key": text(), "before": text_or_null(), "after": text_or_null() });
-    let problem = json!({ "key": text(), "message": text() });
-    let plan = json!({
-        "revision": text(), "declared_in": text_or_null(), "stored": reference("Config"),
-        "changes": list(object(change, &[])), "secret_keys": list(text()),
-        "new_addresses": list(text()), "kept_secrets": list(text()),
-        "problems": list(object(problem, &[])), "warnings": list(text()),
-        "findings": { "type": ["array", "null"], "items": { "type": "object" } },
-    });
-    json!({ "EditPlan": object(plan, &[]) })
-}
-
-fn snapshots() -> Value {
-    let states = ["waiting", "reading", "completed", "cancelled", "failed", "stale"];
-    let table = json!({
-        "table": text(), "state": { "enum": states }, "rows": text(), "reason": text(), "request": text(),
-    });
-    let tables = list(object(table, &["rows", "reason", "request"]));
-    json!({
-        "SnapshotRequest": object(json!({ "tables": list(text()), "where": text() }), &["where"]),
-        "SnapshotAccepted": object(json!({ "request": text(), "tables": list(text()) }), &["tables"]),
-        "SnapshotProgress": object(json!({ "pending_requests": list(text()), "tables": tables }), &[]),
-    })
-}
-
-fn dead_letters() -> Value {
-    let letter = json!({
-        "id": text(), "at": text_or_null(), "state": one_of(&["pending", "resolved"]),
-        "code": text_or_null(), "what": text_or_null(), "table": text_or_null(), "key": text_or_null(),
-        "topic": text_or_null(), "partition": { "type": ["integer", "null"] }, "offset": text_or_null(),
-    });
-    let page = json!({
-        "topic": text(), "pending": text(), "replay": one_of(&["resend", "reread", "unsupported"]),
-        "next": text_or_null(), "dead_letters": list(object(letter, &[])),
-    });
-    let state = one_of(&["delivered", "excluded", "requested", "dismissed", "failed"]);
-    let result = object(json!({ "id": text(), "state": state, "detail": text() }), &["detail"]);
-    json!({
-        "DeadLetters": object(page, &[]),
-        "DeadLetterIds": object(json!({ "ids": list(text()) }), &[]),
-        "DeadLetterResults": object(json!({ "note": text_or_null(), "remaining": list(text()), "results": list(result) }), &[]),
-    })
-}
-
-fn attempts() -> Value {
-    let attempt = json!({
-        "at": text(), "id": text(), "method": text(), "records": { "type": "integer" },
-        "status": { "type": ["integer", "null"] }, "error": text_or_null(),
-        "duration_ms": { "type": "integer" }, "response": text(),
-    });
-    json!({
-        "Attempt": object(attempt, &[]),
-        "Attempts": object(json!({ "attempts": list(reference("Attempt")) }), &[]),
-    })
-}
-
-fn barriers() -> Value {
-    let stale = list(object(json!({ "table": text(), "reason": text() }), &[]));
-    let members = json!({
-        "state": one_of(&["waiting", "reached"]), "barrier": text_or_null(), "activity": text(),
-        "trail": text(), "offset": text(), "stale_tables": stale,
-    });
-    json!({
-        "BarrierRequest": object(json!({ "barrier": text_or_null() }), &["barrier"]),
-        "Barrier": object(members, &["barrier", "activity", "trail", "offset", "stale_tables"]),
-    })
 }
 
 /// Returns a `$ref` to a named schema.
@@ -233,41 +150,6 @@ fn offsets() -> Value {
         "WantedOffsets": object(json!({ "offsets": list(object(wanted, &["offset"])) }), &[]),
         "OfSource": { "type": "object", "description": "Defined by the connector's source." },
         "Message": object(json!({ "message": text() }), &[]),
-    })
-}
-
-fn moves() -> Value {
-    let fields = json!({ "type": ["object", "null"], "additionalProperties": text() });
-    let position = json!({ "words": list(text()), "offset": fields, "position": text_or_null() });
-    let side = reference("MovePosition");
-    let certainty = one_of(&["exact", "estimate", "unknown"]);
-    let count =
-        object(json!({ "records": text_or_null(), "certainty": certainty, "words": text() }), &[]);
-    let error =
-        object(json!({ "code": text(), "what": text(), "kept": text(), "do": text() }), &[]);
-    let plan = json!({
-        "connector": text(), "from": side, "to": side,
-        "direction": one_of(&["back", "forward", "same", "reset", "unknown"]),
-        "summary": text(), "again": count, "skipped": count, "effects": list(text()), "undo": text(),
-        "needs": object(json!({ "allow_skip": text_or_null() }), &[]), "running": truth(),
-        "refused": { "oneOf": [error, { "type": "null" }] }, "hash": text_or_null(),
-    });
-    let approval = json!({
-        "to": text(), "partition": map(text()), "hash": text(), "reason": text(),
-        "allow_skip": text_or_null(), "resume": truth(),
-    });
-    let result = json!({ "before": side, "after": side, "summary": text(), "resumed": truth() });
-    let entry = json!({
-        "at": text(), "who": text_or_null(), "reason": text(), "before": side, "after": side,
-        "summary": text(),
-    });
-    json!({
-        "MovePosition": object(position, &[]),
-        "MoveRequest": object(json!({ "to": text(), "partition": map(text()) }), &["partition"]),
-        "MovePlan": object(plan, &[]),
-        "MoveApproval": object(approval, &["partition", "allow_skip", "resume"]),
-        "MoveResult": object(result, &[]),
-        "MoveHistory": object(json!({ "moves": list(object(entry, &[])) }), &[]),
     })
 }
 

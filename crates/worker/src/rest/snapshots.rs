@@ -3,7 +3,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use serde::Deserialize;
+use highwater_api::snapshots::SnapshotRequest;
 use serde_json::{Value, json};
 
 use super::request::{Body, Form, Segments};
@@ -12,15 +12,6 @@ use crate::herder::{Refusal, ResourceKind};
 
 pub(crate) const PATH: &str = "/highwater/v1/connectors/{connector}/snapshots";
 
-/// The body of a request for a snapshot.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SnapshotRequest {
-    tables: Vec<String>,
-    #[serde(rename = "where")]
-    condition: Option<String>,
-}
-
 impl Form for SnapshotRequest {
     const FORM: &'static str = r#"{"tables": [TABLE, …], "where": OPTIONAL SQL}"#;
 }
@@ -28,13 +19,9 @@ impl Form for SnapshotRequest {
 pub(crate) async fn request(
     State(herder): App,
     Segments(name): Segments<String>,
-    Body(SnapshotRequest { tables, condition }): Body<SnapshotRequest>,
+    Body(request): Body<SnapshotRequest>,
 ) -> Answer {
-    let mut arguments = json!({ "tables": tables });
-    if let Some(condition) = condition {
-        arguments["where"] = condition.into();
-    }
-    answer(&name, herder.order(&name, "snapshot", &arguments).await)
+    answer(&name, herder.order(&name, "snapshot", &json!(request)).await)
 }
 
 pub(crate) async fn progress(State(herder): App, Segments(name): Segments<String>) -> Answer {

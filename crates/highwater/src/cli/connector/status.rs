@@ -87,30 +87,30 @@ fn standing(status: &Value) -> Vec<Fact> {
         fact("skipped", format!("{rows} {noun} since the task started"))
     }));
     let stale = all.iter().flat_map(|task| output::items(&task["highwater"]["stale_tables"]));
-    facts.extend(stale_summary(stale).map(|tables| fact("stale", tables)));
+    facts.extend(
+        stale_summary(stale.map(|it| output::plain(&it["table"])))
+            .map(|tables| fact("stale", tables)),
+    );
     let pending = &status["connector"]["highwater"]["dead_letters"];
     facts.extend(
-        dead_letter_summary(&status["name"], pending).map(|text| fact("dead letters", text)),
+        dead_letter_summary(&output::plain(&status["name"]), pending.as_str())
+            .map(|text| fact("dead letters", text)),
     );
     facts.extend(warnings(status).into_iter().map(|line| fact("warning", line.to_owned())));
     facts
 }
 
 /// Formats the number of a sink's pending dead letters, unless there are none.
-pub(crate) fn dead_letter_summary(name: &Value, pending: &Value) -> Option<String> {
-    let pending = pending.as_str().filter(|count| *count != "0")?;
-    Some(format!(
-        "{pending} pending: highwater dead-letters list {}",
-        output::shell_word(name.as_str()?)
-    ))
+pub(crate) fn dead_letter_summary(name: &str, pending: Option<&str>) -> Option<String> {
+    let pending = pending.filter(|count| *count != "0")?;
+    Some(format!("{pending} pending: highwater dead-letters list {}", output::shell_word(name)))
 }
 
 /// Formats the names of up to ten stale tables, followed by a count of the remaining ones. Returns
 /// `None` if no table is stale.
-pub(crate) fn stale_summary<'a>(stale: impl IntoIterator<Item = &'a Value>) -> Option<String> {
+pub(crate) fn stale_summary(tables: impl Iterator<Item = String>) -> Option<String> {
     const NAMED: usize = 10;
-    let mut names =
-        stale.into_iter().map(|stale| printable(output::plain(&stale["table"]).as_bytes()));
+    let mut names = tables.map(|table| printable(table.as_bytes()));
     let named = names.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");
     match names.count() {
         0 => Some(named).filter(|named| !named.is_empty()),

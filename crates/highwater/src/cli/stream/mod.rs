@@ -6,8 +6,10 @@ pub(crate) mod tail;
 mod text;
 
 use axum::http::Method;
+use highwater_api::streams::{StreamStatus, TrailOffsets};
 use highwater_control::error::CommandError;
-use highwater_control::server::stream_path;
+use highwater_control::server::{decode, stream_path};
+use highwater_control::text::or_dash;
 use serde_json::{Map, Value, json};
 
 use super::api::{Api, segment};
@@ -65,11 +67,12 @@ async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
     let resource = api.get(&stream_path(name)).await?["response"].clone();
     let status = api.get(&format!("/highwater/v1/streams/{}", segment(name))).await?;
     let document = json!({ "resource": resource, "status": status });
+    let status: StreamStatus = decode(&status)?;
     let mut facts = vec![
         ("name", name.to_owned()),
         ("reads", reads(&resource["source"])),
-        ("doing", output::plain(&status["activity"])),
-        ("holds", held(&status["trail"])),
+        ("doing", status.activity),
+        ("holds", held(&status.trail.unwrap_or_default())),
         ("quality of service", output::plain(&resource["qualityOfService"])),
         ("rules", output::plain(&resource["rules"])),
         ("masks", output::plain(&resource["masks"])),
@@ -77,30 +80,24 @@ async fn show(api: &Api, name: &str) -> Result<Report, CommandError> {
         ("description", output::plain(&resource["description"])),
     ];
     facts.retain(|(_, value)| value != "-");
-    facts
-        .extend(output::items(&status["warnings"]).iter().map(|it| ("warning", output::plain(it))));
-    for session in status["sessions"].as_array().into_iter().flatten() {
-        let part = |name: &str| output::plain(&session[name]);
+    facts.extend(status.warnings.into_iter().flatten().map(|warning| ("warning", warning)));
+    for session in status.sessions.into_iter().flatten() {
         let text = format!(
             "{} since {}: {} records sent, {} behind",
-            session["consumer"].as_str().map_or_else(|| part("id"), str::to_owned),
-            part("since"),
-            part("records_sent"),
-            part("lag"),
+            session.consumer.unwrap_or(session.id),
+            session.since,
+            session.records_sent,
+            or_dash(&session.lag)
         );
         facts.push(("connection", text));
     }
     Ok(Report::new(document, output::facts(&facts)))
 }
 
-fn held(edges: &Value) -> String {
-    match &edges["unknown"] {
-        Value::Null => format!(
-            "offsets {} to {}",
-            output::plain(&edges["log_start"]),
-            output::plain(&edges["last_stable"])
-        ),
-        why => format!("unknown: {}", output::plain(why)),
+fn held(edges: &TrailOffsets) -> String {
+    match &edges.unknown {
+        None => format!("offsets {} to {}", or_dash(&edges.log_start), or_dash(&edges.last_stable)),
+        Some(why) => format!("unknown: {why}"),
     }
 }
 

@@ -6,7 +6,8 @@
 //! After an outage of length H, a consumer needs H·r/(1−r) to catch up. Here r is the source's
 //! write rate divided by the consumer's read rate.
 
-use highwater_control::error::{CommandError, Exit};
+use highwater_control::error::CommandError;
+use highwater_control::server::fetch;
 use highwater_streams::Retention;
 use jiff::SignedDuration;
 use serde::Serialize;
@@ -124,14 +125,8 @@ pub(crate) async fn run(
     name: &str,
     objective: &Objective,
 ) -> Result<Report, CommandError> {
-    let answer = api.get(&format!("/highwater/v1/streams/{}/retention", segment(name))).await?;
-    let mut trail: Retention = serde_json::from_value(answer).map_err(|error| {
-        CommandError::new(
-            Exit::Failed,
-            "MALFORMED",
-            format!("invalid response from the server: {error}"),
-        )
-    })?;
+    let path = format!("/highwater/v1/streams/{}/retention", segment(name));
+    let mut trail: Retention = fetch(api, &path).await?;
     trail.drain_per_second = objective.drain_rate.map(f64::from).or(trail.drain_per_second);
     let plan = Plan::of(&trail, objective);
     Ok(Report::new(json!({"trail": trail, "plan": plan}), plan.text(&trail, objective)))

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use axum::routing::get;
 use axum::{Json, Router};
+use highwater_api::build;
+use highwater_api::health::DoctorReport;
 use highwater_connector::{Finding, Severity};
 use highwater_kafka::Bootstrap;
 use highwater_log::{Log, LogError, Opening, PartitionState, TopicInfo};
@@ -110,12 +112,12 @@ async fn of_log(log: &Log, data_dir: &Path, quota: DiskQuota) -> Vec<Finding> {
 pub(crate) fn report(mut findings: Vec<Finding>) -> Value {
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
-    json!({
-        "errors": count(Severity::Error),
-        "warnings": count(Severity::Warning),
-        "notes": count(Severity::Note),
-        "findings": findings,
-    })
+    json!(build!(DoctorReport {
+        errors: count(Severity::Error),
+        warnings: count(Severity::Warning),
+        notes: count(Severity::Note),
+        findings: findings.iter().map(|finding| json!(finding)).collect()
+    }))
 }
 
 /// Returns a warning if a listener on a non-loopback address lacks TLS or authentication. It is not

@@ -10,9 +10,9 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use highwater_access::{Operation, Resource, Session};
+use highwater_api::build;
+use highwater_api::streams::{Ticket, TicketRequest};
 use highwater_reports::response::http_error;
-use serde::Deserialize;
-use serde_json::json;
 
 use crate::security::access::Denial;
 use crate::security::tickets::{LIFETIME, MAX_PER_USER, Tickets};
@@ -21,12 +21,6 @@ use crate::security::tickets::{LIFETIME, MAX_PER_USER, Tickets};
 /// bounds a ticket's memory.
 const MAX_NAME_BYTES: usize = 255;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct TicketRequest {
-    stream: String,
-}
-
 /// Answers `POST /highwater/v1/ticket`.
 pub(super) async fn issue_ticket(
     State(tickets): State<Arc<Tickets>>,
@@ -34,7 +28,7 @@ pub(super) async fn issue_ticket(
     body: Bytes,
 ) -> Response {
     let request = serde_json::from_slice::<TicketRequest>(&body).ok();
-    let Some(TicketRequest { stream }) = request.filter(|it| it.stream.len() <= MAX_NAME_BYTES)
+    let Some(TicketRequest { stream, .. }) = request.filter(|it| it.stream.len() <= MAX_NAME_BYTES)
     else {
         let (what, remedy) =
             ("the request body does not specify a stream", r#"send {"stream": "NAME"}"#);
@@ -49,7 +43,7 @@ pub(super) async fn issue_ticket(
         let remedy = "retry in a few seconds, and request a ticket only just before connecting";
         return http_error(StatusCode::TOO_MANY_REQUESTS, "HTTP_BUSY", &what, remedy);
     };
-    let body = json!({ "ticket": ticket, "stream": stream, "expires_in": LIFETIME.as_secs() });
+    let body = build!(Ticket { ticket, stream, expires_in: LIFETIME.as_secs() });
     ([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response()
 }
 

@@ -20,6 +20,8 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use highwater_api::build;
+use highwater_api::health::Liveness;
 use highwater_console::{Authenticate, Console, redirect_browsers};
 use highwater_control::kind::Kinds;
 use highwater_log::Log;
@@ -28,7 +30,6 @@ use highwater_streams::CloseOnRefusal;
 use highwater_worker::Worker;
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
-use serde_json::json;
 use tower_service::Service;
 
 use super::readiness::{Phase, Readiness};
@@ -160,7 +161,7 @@ pub(crate) struct ConsoleSetup {
 
 /// Answers the liveness probe, regardless of the components' state.
 async fn live() -> impl IntoResponse {
-    Json(json!({ "live": true, "version": env!("CARGO_PKG_VERSION") }))
+    Json(build!(Liveness { live: true, version: env!("CARGO_PKG_VERSION").to_owned() }))
 }
 
 /// The state of the checks that run before every handler: origin, access and body limits.

@@ -12,12 +12,12 @@ mod wiring;
 
 use std::sync::Arc;
 
+use highwater_api::build;
+use highwater_api::overview::{Condition, Origin, PipelineOverview, Step, StepKind};
+use highwater_api::streams::StreamStatus;
 use highwater_worker::ConnectorTopics;
-use serde::Serialize;
-use serde_json::Value;
 
-use step::Condition;
-pub(super) use step::{Group, GroupProgress, Step};
+pub(super) use step::{Group, GroupProgress, connector_step};
 pub(super) use topics::StoredTopic;
 use topics::{Names, Stored};
 use wiring::Wired;
@@ -37,8 +37,8 @@ pub(super) struct Stream<'a> {
 
 impl<'a> Stream<'a> {
     /// Converts an entry of the overview's `streams`.
-    pub(super) fn of(entry: &'a Value) -> Self {
-        Self { step: Step::of_stream(entry), topic: entry["topic"].as_str() }
+    pub(super) fn of(entry: &'a StreamStatus) -> Self {
+        Self { step: step::stream_step(entry), topic: entry.topic.as_deref() }
     }
 }
 
@@ -55,76 +55,41 @@ pub(super) struct Parts<'a> {
     pub(super) is_complete: bool,
 }
 
-/// The origin of a pipeline's records.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Origin {
-    Source,
-    /// The topics belonged to a source, which was deleted or now writes other topics.
-    Gone,
-    /// None of the topics exists.
-    Missing,
-    /// No source writes the topics. Another Kafka client may.
-    External,
-    /// The user's grants cover no source of the topics, or a stream's definition cannot be read.
-    Unknown,
-}
-
-#[derive(Debug, Serialize)]
-pub(super) struct Pipeline {
-    /// An identifier that lasts as long as the pipeline's first step.
-    id: String,
-    condition: Condition,
-    /// The reason why the pipeline is not running.
-    sentence: Option<String>,
-    origin: Origin,
-    /// Whether no source delivers, so that even a healthy reader gets nothing new.
-    interrupted: bool,
-    sources: Vec<Step>,
-    topics: Vec<String>,
-    /// The routing of the sources: `trail`, `tables` or `topics`.
-    routing: &'static str,
-    has_tables: bool,
-    /// The size of `topics` in the embedded log.
-    bytes: Option<String>,
-    readers: Vec<Step>,
-}
-
 /// Returns the pipelines, worst first. All running pipelines sort alike, so that each keeps its
 /// place as its steps alternate between moving and idle.
-pub(super) fn assemble(mut parts: Parts<'_>) -> Vec<Pipeline> {
+pub(super) fn assemble(mut parts: Parts<'_>) -> Vec<PipelineOverview> {
     let wired = wiring::connect(&mut parts);
     let mut pipelines: Vec<_> = wired.into_iter().map(|it| assess(it, &parts)).collect();
-    pipelines.sort_by(|a, b| (a.condition, &a.id).cmp(&(b.condition, &b.id)));
+    pipelines.sort_by(|a, b| (&a.condition, &a.id).cmp(&(&b.condition, &b.id)));
     pipelines
 }
 
-fn assess(wired: Wired<'_>, parts: &Parts<'_>) -> Pipeline {
+fn assess(wired: Wired<'_>, parts: &Parts<'_>) -> PipelineOverview {
     let origin = origin(&wired, parts);
     let Wired { mut sources, mut readers, topics, routing, has_tables } = wired;
     let first = sources.first().or(readers.first());
-    let id = first.map(|step| format!("{}-{}", step.kind.noun().to_lowercase(), step.name));
-    sources.sort_by_key(|source| source.condition);
-    readers.sort_by(|a, b| (a.condition, a.kind, &a.name).cmp(&(b.condition, b.kind, &b.name)));
+    let id = first.map(|step| format!("{}-{}", step.kind, step.name));
+    sources.sort_by_key(|source| source.condition.clone());
+    readers.sort_by(|a, b| (&a.condition, &a.kind, &a.name).cmp(&(&b.condition, &b.kind, &b.name)));
     let shown: Names<'_> = topics.into_iter().filter(|topic| (parts.shows_topic)(topic)).collect();
     let sizes = shown.iter().filter_map(|topic| Some(parts.stored?.get(*topic)?.bytes));
-    let mut pipeline = Pipeline {
+    let interrupted = match origin {
+        Origin::Source => sources.iter().all(step::is_halted),
+        Origin::Gone | Origin::Missing => true,
+        _ => false,
+    };
+    let mut pipeline = build!(PipelineOverview {
         id: id.unwrap_or_default(),
         condition: Condition::Running,
-        sentence: None,
         origin,
-        interrupted: match origin {
-            Origin::Source => sources.iter().all(|source| source.is_halted),
-            Origin::Gone | Origin::Missing => true,
-            Origin::External | Origin::Unknown => false,
-        },
+        interrupted,
         sources,
-        routing,
+        routing: routing.to_owned(),
         has_tables,
         bytes: sizes.reduce(u64::saturating_add).map(|bytes| bytes.to_string()),
         topics: shown.into_iter().map(str::to_owned).collect(),
         readers,
-    };
+    });
     if let Some((condition, sentence)) = problem(&pipeline) {
         (pipeline.condition, pipeline.sentence) = (condition, Some(sentence));
     }
@@ -153,18 +118,18 @@ fn origin(wired: &Wired<'_>, parts: &Parts<'_>) -> Origin {
 
 /// Returns the worst condition among the origin and the steps, with its sentence. The earlier step
 /// wins a tie, because it may be the cause of the later one's problem.
-fn problem(pipeline: &Pipeline) -> Option<(Condition, String)> {
+fn problem(pipeline: &PipelineOverview) -> Option<(Condition, String)> {
     let of_origin = match pipeline.origin {
         Origin::Source => None,
         Origin::Gone => Some((Condition::Broken, "The source is gone, so nothing new arrives")),
         Origin::Missing => Some((Condition::Degraded, "There is no topic to read yet")),
         Origin::External => Some((Condition::Unknown, "No source connector writes these records")),
-        Origin::Unknown => Some((Condition::Unknown, "The state of the source is not known")),
+        _ => Some((Condition::Unknown, "The state of the source is not known")),
     };
     let steps = pipeline.sources.iter().chain(&pipeline.readers);
     let troubled: Vec<_> = steps.filter(|step| step.condition < Condition::Running).collect();
-    let of_step = troubled.iter().min_by_key(|step| step.condition).map(|worst| {
-        let is_cause = pipeline.interrupted && worst.kind == step::Kind::Source;
+    let of_step = troubled.iter().min_by_key(|step| &step.condition).map(|worst| {
+        let is_cause = pipeline.interrupted && worst.kind == StepKind::Source;
         let effect =
             if is_cause && !pipeline.readers.is_empty() { ", so nothing new arrives" } else { "" };
         let others = match troubled.len() - 1 {
@@ -172,8 +137,8 @@ fn problem(pipeline: &Pipeline) -> Option<(Condition, String)> {
             1 => "; 1 more step is not running well".to_owned(),
             more => format!("; {more} more steps are not running well"),
         };
-        (worst.condition, format!("{}{effect}{others}", worst.problem()))
+        (worst.condition.clone(), format!("{}{effect}{others}", step::problem(worst)))
     });
     let of_origin = of_origin.map(|(condition, sentence)| (condition, sentence.to_owned()));
-    of_origin.into_iter().chain(of_step).min_by_key(|(condition, _)| *condition)
+    of_origin.into_iter().chain(of_step).min_by_key(|(condition, _)| condition.clone())
 }

@@ -1,16 +1,17 @@
 use std::collections::BTreeMap;
 
+use highwater_api::build;
+use highwater_api::overview::{ConnectorHealth as State, ConnectorOverview};
+use highwater_api::streams::StreamStatus;
 use highwater_connector::Routing;
 use highwater_control::text::{items, plain};
 use highwater_kafka::Subscription;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
-use crate::overview::assessment::State;
 
 struct Declared {
-    entry: Value,
-    state: State,
+    entry: ConnectorOverview,
     topics: ConnectorTopics,
 }
 
@@ -18,7 +19,7 @@ struct Declared {
 #[derive(Default)]
 struct Server {
     connectors: Vec<Declared>,
-    streams: Vec<Value>,
+    streams: Vec<StreamStatus>,
     groups: Vec<Arc<Group>>,
     stored: Vec<&'static str>,
 }
@@ -26,8 +27,13 @@ struct Server {
 impl Server {
     fn add(&mut self, kind: &str, name: &str, state: State, topics: ConnectorTopics) {
         let needs_attention = state <= State::Behind;
-        let entry = json!({ "name": name, "type": kind, "state": state, "needs_attention": needs_attention });
-        self.connectors.push(Declared { entry, state, topics });
+        let entry = build!(ConnectorOverview {
+            name: name.to_owned(),
+            kind: kind.into(),
+            state,
+            needs_attention
+        });
+        self.connectors.push(Declared { entry, topics });
     }
 
     fn source(&mut self, name: &str, state: State, routing: Routing) {
@@ -52,7 +58,7 @@ impl Server {
         };
         let stored: BTreeMap<_, _> = self.stored.iter().map(topic).collect();
         let connectors = self.connectors.iter().map(|declared| Connector {
-            step: Step::of_connector(declared.state, &declared.entry),
+            step: connector_step(&declared.entry),
             topics: &declared.topics,
             has_tables: true,
         });
@@ -65,6 +71,10 @@ impl Server {
             is_complete: hidden.is_none(),
         }))
     }
+}
+
+fn feed(topic: &str) -> StreamStatus {
+    build!(StreamStatus { name: "feed".to_owned(), topic: Some(topic.to_owned()) })
 }
 
 fn trail(name: &str) -> Routing {
@@ -134,7 +144,7 @@ fn an_earlier_topic_of_a_source_is_not_fed_by_it() {
     let mut server = Server { stored: vec!["trail-old", "trail-new"], ..Server::default() };
     server.source("db", State::Moving, trail("trail-new"));
     server.connectors[0].topics.active.insert("trail-old".to_owned());
-    server.streams.push(json!({ "name": "feed", "topic": "trail-old" }));
+    server.streams.push(feed("trail-old"));
     server.sink("early", State::Idle, listed(&["absent"]));
     let pipelines = server.pipelines(None);
     let expected = ["broken >trail-old>feed", "degraded >absent>early", "running db>trail-new>"];
@@ -145,7 +155,7 @@ fn an_earlier_topic_of_a_source_is_not_fed_by_it() {
 #[test]
 fn a_hidden_topic_leaves_no_name_size_group_or_claim_of_absence() {
     let mut server = Server { stored: vec!["trail-secret"], ..Server::default() };
-    server.streams.push(json!({ "name": "feed", "topic": "trail-secret" }));
+    server.streams.push(feed("trail-secret"));
     let topics = [("trail-secret".to_owned(), GroupProgress { lag: 7, rate: None })].into();
     server.groups.push(Arc::new(Group { name: "app".to_owned(), members: 1, topics }));
     let whole = server.pipelines(None);

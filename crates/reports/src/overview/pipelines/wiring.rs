@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use highwater_api::overview::{Step, StepKind};
 use highwater_connector::Routing;
 
-use super::step::{Group, Kind, Step};
+use super::step::{Group, group_step};
 use super::topics::{self, Names, Stored};
 use super::{Connector, Parts};
 
@@ -41,7 +42,7 @@ pub(super) fn connect<'a>(parts: &mut Parts<'a>) -> Vec<Wired<'a>> {
         shows_topic: parts.shows_topic,
     };
     let (sinks, sources): (Vec<_>, Vec<_>) =
-        parts.connectors.drain(..).partition(|connector| connector.step.kind == Kind::Sink);
+        parts.connectors.drain(..).partition(|connector| connector.step.kind == StepKind::Sink);
     for source in sources {
         wiring.add_source(source, parts.stored);
     }
@@ -143,7 +144,7 @@ impl<'a> Wiring<'a> {
                 shares.entry(index).or_default().push(topic);
             }
         }
-        self.attach(&shares, |topics| Step::of_group(group, topics));
+        self.attach(&shares, |topics| group_step(group, topics));
     }
 
     /// Adds one reader to each pipeline in `shares`, which has the reader's sorted topics there.

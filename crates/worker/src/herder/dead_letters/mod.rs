@@ -11,7 +11,6 @@ use std::time::Duration;
 use highwater_connector::Replay;
 use highwater_connector::text::shell_word;
 use parking_lot::Mutex;
-use serde::Serialize;
 
 use super::{Herder, Refusal};
 use crate::dead_letters::{Counts, Letter, LetterId, Queue};
@@ -41,8 +40,7 @@ pub(crate) enum Resolution {
 }
 
 /// The result for one letter. A failed letter stays pending.
-#[derive(Clone, Debug, Serialize)]
-#[serde(tag = "state", content = "detail", rename_all = "lowercase")]
+#[derive(Clone, Debug)]
 pub(crate) enum LetterOutcome {
     Delivered,
     /// The connector's current rules or transforms drop the record.

@@ -4,8 +4,10 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use highwater_api::build;
+use highwater_api::moves::{MoveDirection, MovePosition};
 use highwater_connector::{SourceConnector, SourceOffset, SourcePartition};
-use serde_json::{Map, Value, json};
+use serde_json::Map;
 
 use super::target::text;
 use crate::herder::sink_offsets::{OFFSET, PARTITION, TOPIC};
@@ -26,13 +28,13 @@ pub(super) enum Direction {
 }
 
 impl Direction {
-    pub(super) const fn name(self) -> &'static str {
+    pub(super) const fn reported(self) -> MoveDirection {
         match self {
-            Self::Back => "back",
-            Self::Forward => "forward",
-            Self::Same => "same",
-            Self::Reset => "reset",
-            Self::Unknown => "unknown",
+            Self::Back => MoveDirection::Back,
+            Self::Forward => MoveDirection::Forward,
+            Self::Same => MoveDirection::Same,
+            Self::Reset => MoveDirection::Reset,
+            Self::Unknown => MoveDirection::Unknown,
         }
     }
 }
@@ -117,8 +119,8 @@ impl Describer {
         }
     }
 
-    /// Returns the JSON object `{words, offset, position}` that describes a connector's offsets
-    /// before or after a move. `side` selects the old or the new offsets.
+    /// Describes a connector's offsets before or after a move.
+    /// `side` selects the old or the new offsets.
     ///
     /// Every offset value is a string. With several partitions, `offset` maps each partition to its
     /// position.
@@ -126,7 +128,7 @@ impl Describer {
         &self,
         changes: &[PartitionMove],
         side: fn(&PartitionMove) -> Option<&SourceOffset>,
-    ) -> Value {
+    ) -> MovePosition {
         if let [change] = changes {
             let offset = side(change);
             let fields = offset.map(|offset| {
@@ -135,7 +137,7 @@ impl Describer {
                 fields.collect::<Map<_, _>>()
             });
             let position = self.position(offset);
-            return json!({ "words": self.words(offset), "offset": fields, "position": position });
+            return build!(MovePosition { words: self.words(offset), offset: fields, position });
         }
         let described = changes.iter().take(MAX_DESCRIBED);
         let mut words: Vec<_> = described
@@ -146,7 +148,7 @@ impl Describer {
         let stored = changes.iter().filter(|it| side(it).is_some());
         let places: Map<_, _> =
             stored.map(|it| (label(&it.partition), self.place(side(it)).into())).collect();
-        json!({ "words": words, "offset": (!places.is_empty()).then_some(places), "position": null })
+        build!(MovePosition { words, offset: (!places.is_empty()).then_some(places) })
     }
 }
 

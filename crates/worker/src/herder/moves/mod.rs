@@ -14,9 +14,11 @@ mod target;
 
 pub(crate) use target::MoveRequest;
 
+use highwater_api::build;
+use highwater_api::moves::{MoveHistory, MovePlan, MoveResult, RecordedMove};
 use highwater_connector::{MoveTarget, SourcePartition};
 use highwater_kafka::OutgoingRecord;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Herder, OffsetChangeOptions, Refusal, Wanted};
 use crate::storage::{Move, PartitionMove, TargetState};
@@ -57,8 +59,8 @@ impl Herder {
         &self,
         name: &str,
         request: &MoveRequest,
-    ) -> Result<Value, Refusal> {
-        Ok(self.propose(name, request).await?.json(name))
+    ) -> Result<MovePlan, Refusal> {
+        Ok(self.propose(name, request).await?.plan(name))
     }
 
     /// Applies an offset move that the operator has approved.
@@ -74,7 +76,7 @@ impl Herder {
         name: &str,
         request: &MoveRequest,
         approval: &Approval,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<MoveResult, Refusal> {
         let reason = &approval.terms.reason;
         if reason.trim().is_empty() || reason.chars().count() > MAX_REASON {
             let text = format!("A move requires a reason of 1 to {MAX_REASON} characters");
@@ -101,11 +103,11 @@ impl Herder {
         if approval.resume {
             self.set_target(name, TargetState::Started).await?;
         }
-        Ok(json!({
-            "before": proposal.describer.side(&changes, |it| it.before.as_ref()),
-            "after": proposal.describer.side(&changes, |it| it.after.as_ref()),
-            "summary": proposal.summary(),
-            "resumed": approval.resume,
+        Ok(build!(MoveResult {
+            before: proposal.describer.side(&changes, |it| it.before.as_ref()),
+            after: proposal.describer.side(&changes, |it| it.after.as_ref()),
+            summary: proposal.summary(),
+            resumed: approval.resume,
         }))
     }
 
@@ -113,21 +115,21 @@ impl Herder {
     ///
     /// # Errors
     /// The connector does not exist, or the log cannot be read.
-    pub(crate) async fn move_history(&self, name: &str) -> Result<Value, Refusal> {
+    pub(crate) async fn move_history(&self, name: &str) -> Result<MoveHistory, Refusal> {
         self.properties(name)?;
         let moves = self.shared.offsets.moves(name).await.map_err(Refusal::Unread)?;
         let describer = Describer::of(self.plan(name).ok().as_deref());
         let entry = |it: &Move| {
-            json!({
-                "at": jiff::Timestamp::from_millisecond(it.at_ms).unwrap_or_default().to_string(),
-                "who": it.who,
-                "reason": it.reason,
-                "before": describer.side(&it.changes, |it| it.before.as_ref()),
-                "after": describer.side(&it.changes, |it| it.after.as_ref()),
-                "summary": it.summary,
+            build!(RecordedMove {
+                at: jiff::Timestamp::from_millisecond(it.at_ms).unwrap_or_default().to_string(),
+                who: it.who.clone(),
+                reason: it.reason.clone(),
+                before: describer.side(&it.changes, |it| it.before.as_ref()),
+                after: describer.side(&it.changes, |it| it.after.as_ref()),
+                summary: it.summary.clone(),
             })
         };
-        Ok(json!({ "moves": moves.iter().map(entry).collect::<Vec<_>>() }))
+        Ok(build!(MoveHistory { moves: moves.iter().map(entry).collect() }))
     }
 
     /// Returns the record that adds an offset move to the connector's history, or no record if

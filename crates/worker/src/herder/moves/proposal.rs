@@ -3,8 +3,11 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
+use highwater_api::build;
+use highwater_api::moves::{Certainty, MoveCount, MoveNeeds, MovePlan, MovePosition};
+use highwater_api::problem::ErrorObject;
 use highwater_connector::{ConnectorError, RecordCount};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::description::{Describer, Direction};
 use crate::status::error_json;
@@ -106,17 +109,17 @@ fn amount(count: &RecordCount) -> String {
     }
 }
 
-fn count_json(count: &RecordCount, verb: &str) -> Value {
+fn reported_count(count: &RecordCount, verb: &str) -> MoveCount {
     let mut sentence = format!("{} {verb}.", amount(count));
     sentence[..1].make_ascii_uppercase();
     let (records, certainty, words) = match count {
-        RecordCount::Exact(records) => (Some(records), "exact", sentence),
+        RecordCount::Exact(records) => (Some(records), Certainty::Exact, sentence),
         RecordCount::AtLeast(records, why) => {
-            (Some(records), "estimate", format!("{sentence} {why}"))
+            (Some(records), Certainty::Estimate, format!("{sentence} {why}"))
         }
-        RecordCount::Unknown(why) => (None, "unknown", why.clone()),
+        RecordCount::Unknown(why) => (None, Certainty::Unknown, why.clone()),
     };
-    json!({ "records": records.map(u64::to_string), "certainty": certainty, "words": words })
+    build!(MoveCount { records: records.map(u64::to_string), certainty, words })
 }
 
 impl Proposal {
@@ -180,7 +183,7 @@ impl Proposal {
         is_hash && !hash.starts_with(&self.basis)
     }
 
-    pub(super) fn json(&self, connector: &str) -> Value {
+    pub(super) fn plan(&self, connector: &str) -> MovePlan {
         let Consequences { changes, again, skipped, effects, undo, refused, .. } =
             &self.consequences;
         let nothing = || RecordCount::Unknown("The move is refused.".to_owned());
@@ -191,25 +194,22 @@ impl Proposal {
                 self.describer.side(changes, |it| it.after.as_ref()),
                 format!("The move can be undone with the target previous {undo}."),
             ),
-            Some(_) => (
-                json!({ "words": [], "offset": null, "position": null }),
-                "There is nothing to undo.".to_owned(),
-            ),
+            Some(_) => (MovePosition::default(), "There is nothing to undo.".to_owned()),
         };
-        json!({
-            "connector": connector,
-            "from": self.describer.side(changes, |it| it.before.as_ref()),
-            "to": to,
-            "direction": self.direction.name(),
-            "summary": self.summary(),
-            "again": count_json(&again, "delivered again"),
-            "skipped": count_json(&skipped, "skipped"),
-            "effects": effects,
-            "undo": undo,
-            "needs": { "allow_skip": self.confirmation() },
-            "running": self.is_running,
-            "refused": refused.as_ref().map(error_json),
-            "hash": self.hash(),
+        build!(MovePlan {
+            connector: connector.to_owned(),
+            from: self.describer.side(changes, |it| it.before.as_ref()),
+            to,
+            direction: self.direction.reported(),
+            summary: self.summary(),
+            again: reported_count(&again, "delivered again"),
+            skipped: reported_count(&skipped, "skipped"),
+            effects: effects.clone(),
+            undo,
+            needs: build!(MoveNeeds { allow_skip: self.confirmation() }),
+            running: self.is_running,
+            refused: refused.as_ref().map(error_json).map(ErrorObject::of),
+            hash: self.hash(),
         })
     }
 }

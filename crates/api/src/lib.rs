@@ -1,0 +1,55 @@
+//! The requests and responses of `/highwater/v1`, which the server, the command line and the console
+//! share. [`routes`] lists the routes, and [`openapi`] describes them. No I/O.
+//!
+//! A client must read the answers of older and newer servers:
+//!
+//! - Responses ignore unknown members, and an unknown state becomes the variant `Other`.
+//! - A member that a release adds is an `Option`, or has a default that claims no good health.
+//! - [`Received`] keeps the JSON as it was sent, for `--output json`.
+//!
+//! Fields are in the order of the members. 64-bit numbers are strings (rule U1). An
+//! `Option<Option<T>>` is absent, null or a value.
+//!
+//! ```
+//! use highwater_api::{build, snapshots::SnapshotRequest};
+//!
+//! let request = build!(SnapshotRequest { tables: vec!["public.orders".to_owned()] });
+//! assert_eq!(serde_json::json!(request).to_string(), r#"{"tables":["public.orders"]}"#);
+//! ```
+
+pub mod backup;
+pub mod delivery;
+pub mod edits;
+pub mod health;
+pub mod moves;
+mod open_enum;
+pub mod openapi;
+pub mod overview;
+pub mod pipelines;
+pub mod problem;
+mod received;
+pub mod routes;
+pub mod row_history;
+pub mod scalar;
+pub mod snapshots;
+pub mod streams;
+pub mod target;
+#[cfg(test)]
+mod tests;
+pub mod topics;
+pub mod verify;
+
+pub use received::Received;
+
+/// Builds a `#[non_exhaustive]` struct, whose literal other crates cannot write. The fields that are
+/// not named have their defaults.
+#[macro_export]
+macro_rules! build {
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),+ $(,)? }) => {{
+        let mut built = $($name)::+::default();
+        $(built.$field = $crate::build!(@value $field $($value)?);)+
+        built
+    }};
+}
