@@ -10,6 +10,7 @@ pub(crate) mod verdict;
 
 use std::time::Duration;
 
+use highwater_api::topics;
 use highwater_connector::UrlForm;
 use highwater_control::connector::{Connector, Pipeline, is_history};
 use highwater_control::error::{CommandError, Exit};
@@ -18,8 +19,8 @@ use highwater_control::kind::{
 };
 use highwater_control::operator::Operator;
 use highwater_control::selection::{qualified, selected};
-use highwater_control::server::{Server, own_path};
-use highwater_control::text::{items, plain, safe};
+use highwater_control::server::{Server, fetch, own_path};
+use highwater_control::text::safe;
 use highwater_verify::{CopyOptions, Database, Listed, Options};
 use http::Method;
 use serde_json::Value;
@@ -93,7 +94,7 @@ impl Verification {
 
     /// Returns the report for scripts.
     pub fn json(&self) -> Value {
-        report::json(&self.comparison)
+        serde_json::json!(report::body(&self.comparison))
     }
 
     /// Fails unless the rows are equal. If `is_strict` is true, also fails for a note.
@@ -161,14 +162,14 @@ pub(crate) async fn ignore_hidden_columns(
     tables: &[Listed],
     options: &mut CopyOptions,
 ) -> Result<(), CommandError> {
-    let described = api.get(&own_path(source, "/tables")).await?;
-    for entry in items(&described["tables"]) {
-        let hidden = items(&entry["hidden_columns"]);
-        let is_entry = |table: &&Listed| entry["table"] == qualified(&table.name);
+    let described: topics::SourceTables = fetch(api, &own_path(source, "/tables")).await?;
+    for entry in described.tables.iter().flatten() {
+        let hidden = &entry.hidden_columns;
+        let is_entry = |table: &&Listed| entry.table == qualified(&table.name);
         let table = tables.iter().take_while(|_| !hidden.is_empty()).find(is_entry);
         // A partition may be compared as a part of its partitioned table.
         for name in table.iter().flat_map(|table| table.ancestors.iter().chain([&table.name])) {
-            let columns = hidden.iter().map(|column| format!("{name}.{}", plain(column)));
+            let columns = hidden.iter().map(|column| format!("{name}.{column}"));
             options.base.ignored_columns.extend(columns);
         }
     }

@@ -1,10 +1,15 @@
 //! Formats a comparison as text and as JSON. No I/O.
 
+use highwater_api::build;
+use highwater_api::problem::{ErrorDetails, ErrorObject};
+use highwater_api::verify::{
+    ComparedTable, ComparisonNote, ComparisonReport, DifferentRow, VerifyState,
+};
 use highwater_control::kind::Comparison;
 use highwater_control::text::{columns, cut, facts, safe};
 use highwater_control::units::grouped;
 use highwater_verify::{Difference, DifferenceKind, Note, TableReport};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 
 /// Maximum width of a key column's value in text output. Longer values are truncated.
 const MAX_VALUE_WIDTH: usize = 100;
@@ -31,7 +36,7 @@ fn table_row(report: &TableReport) -> Vec<String> {
         .map(|(kind, count)| format!("{} {}", grouped(&count.to_string()), kind.name()))
         .collect();
     let rows = if report.is_missing { "-".to_owned() } else { grouped(&report.rows.to_string()) };
-    vec![safe(&report.source), rows, result(report).to_owned(), counts.join(", ")]
+    vec![safe(&report.source), rows, result(report).to_string(), counts.join(", ")]
 }
 
 /// Formats the details of one table's comparison, such as missing columns and differing keys.
@@ -72,43 +77,50 @@ fn details(report: &TableReport) -> Option<String> {
     lines.map(|lines| format!("{}\n  {lines}", safe(&report.source)))
 }
 
-pub(super) fn json(comparison: &Comparison) -> Value {
-    let note = |note: &Note| json!({ "kind": note.kind.name(), "what": note.what });
-    json!({
-        "equal": comparison.is_equal(),
-        "tables": comparison.reports.iter().map(table_json).collect::<Value>(),
-        "notes": comparison.notes.iter().map(note).collect::<Value>(),
+pub(super) fn body(comparison: &Comparison) -> ComparisonReport {
+    let note = |note: &Note| {
+        build!(ComparisonNote { kind: note.kind.name().to_owned(), what: note.what.clone() })
+    };
+    build!(ComparisonReport {
+        equal: comparison.is_equal(),
+        tables: comparison.reports.iter().map(compared_table).collect(),
+        notes: comparison.notes.iter().map(note).collect()
     })
 }
 
-fn result(report: &TableReport) -> &'static str {
+fn result(report: &TableReport) -> VerifyState {
     match (report.is_equal(), report.is_different()) {
-        (true, _) => "equal",
-        (_, true) => "different",
-        _ => "incomplete",
+        (true, _) => VerifyState::Equal,
+        (_, true) => VerifyState::Different,
+        _ => VerifyState::Incomplete,
     }
 }
 
-fn table_json(report: &TableReport) -> Value {
+fn compared_table(report: &TableReport) -> ComparedTable {
     let key = |Difference { verdict, key, columns }: &Difference| {
         let key: Map<_, _> = key.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        json!({ "kind": verdict.name(), "key": key, "columns": columns })
+        build!(DifferentRow { kind: verdict.name().to_owned(), key, columns: columns.clone() })
     };
-    let mut table = json!({
-        "source": report.source.to_string(),
-        "target": report.target.to_string(),
-        "result": result(report),
-        "rows": report.rows.to_string(),
-        "fetched": report.fetched.to_string(),
-        "missing_table": report.is_missing,
-        "missing_columns": report.missing_columns,
-        "ignored_columns": report.ignored_columns,
-        "abandoned": report.is_abandoned,
-        "error": report.error.as_ref().map(|it| json!({ "code": it.code, "what": it.what })),
-    });
-    for (verdict, count) in DifferenceKind::ALL.into_iter().zip(report.counts) {
-        table[verdict.name()] = count.to_string().into();
-    }
-    table["keys"] = report.differences.iter().map(key).collect();
-    table
+    let [missing, extra, different, unsettled] = report.counts.map(|count| count.to_string());
+    let error = report
+        .error
+        .as_ref()
+        .map(|it| build!(ErrorDetails { code: it.code.to_owned(), what: it.what.clone() }));
+    build!(ComparedTable {
+        source: report.source.to_string(),
+        target: report.target.to_string(),
+        result: result(report),
+        rows: report.rows.to_string(),
+        fetched: report.fetched.to_string(),
+        missing_table: report.is_missing,
+        missing_columns: report.missing_columns.clone(),
+        ignored_columns: report.ignored_columns.clone(),
+        abandoned: report.is_abandoned,
+        error: error.map(ErrorObject::of),
+        missing,
+        extra,
+        different,
+        unsettled,
+        keys: report.differences.iter().map(key).collect()
+    })
 }

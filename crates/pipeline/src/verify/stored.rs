@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_api::build;
+use highwater_api::problem::ErrorObject;
+use highwater_api::verify::{FinishedComparison, TableRemedy, VerifyState};
 use highwater_connector::{TableDescription, name_parts};
 use highwater_control::connector::{Connector, Connectors, Pipeline, is_history};
 use highwater_control::endpoint::source_address;
@@ -14,7 +17,7 @@ use highwater_control::kind::{Comparison, INCOMPLETE, Kinds, Settings, SourceTab
 use highwater_control::selection::{qualified, selected};
 use highwater_control::server::Server;
 use highwater_verify::{CopyOptions, Database, Engine, Listed, TableReport};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::advice::{Advice, advice};
 use super::verdict::{self, CUT_OVER, DIFFERENT};
@@ -87,7 +90,7 @@ impl StoredPipeline {
         Connectors::new(&self.source, &self.sink)
     }
 
-    /// Lets the pipeline catch up, compares the captured tables, and returns the result as JSON.
+    /// Lets the pipeline catch up, compares the captured tables, and returns the result.
     /// Without `recheck`, a difference must last as long as suits the target.
     ///
     /// The settings have their secrets resolved, and `redact` removes those from a message.
@@ -98,7 +101,7 @@ impl StoredPipeline {
         settings: [&Settings; 2],
         recheck: Option<Duration>,
         redact: &dyn Fn(&str) -> String,
-    ) -> Result<Value, CommandError> {
+    ) -> Result<FinishedComparison, CommandError> {
         let pipeline = Pipeline::new(
             Connector::new(&self.source, json!(settings[0])),
             Connector::new(&self.sink, json!(settings[1])),
@@ -173,25 +176,20 @@ fn refused(what: impl Into<String>) -> CommandError {
         .remedy("verify a sink that mirrors the trail of a PostgreSQL, MySQL or MariaDB source")
 }
 
-/// Returns the JSON of `highwater verify`, with the verdict and each table's remedy.
-fn result(comparison: &Comparison, pipeline: &Pipeline, all: &[Listed]) -> Value {
-    let mut result = report::json(comparison);
-    let tables = result.get_mut("tables").and_then(Value::as_array_mut).into_iter().flatten();
-    for (entry, report) in tables.zip(&comparison.reports) {
-        entry["table"] = qualified(&report.source).into();
-        if report.is_different() {
-            entry["remedy"] = remedy(comparison, pipeline, all, report);
-        }
+/// Returns the report of `highwater verify`, with the verdict and each table's remedy.
+fn result(comparison: &Comparison, pipeline: &Pipeline, all: &[Listed]) -> FinishedComparison {
+    let mut result = report::body(comparison);
+    for (entry, report) in result.tables.iter_mut().zip(&comparison.reports) {
+        entry.table = Some(qualified(&report.source));
+        entry.remedy = report.is_different().then(|| remedy(comparison, pipeline, all, report));
     }
     let error = verdict::outcome(comparison, Some(pipeline), all, false).err();
-    result["state"] = match &error {
-        None => "equal",
-        Some(error) if error.code == DIFFERENT => "different",
-        Some(_) => "incomplete",
-    }
-    .into();
-    result["error"] = json!(error);
-    result
+    let state = match &error {
+        None => VerifyState::Equal,
+        Some(error) if error.code == DIFFERENT => VerifyState::Different,
+        Some(_) => VerifyState::Incomplete,
+    };
+    build!(FinishedComparison { report: result, state, error: error.map(ErrorObject::of) })
 }
 
 fn remedy(
@@ -199,10 +197,10 @@ fn remedy(
     pipeline: &Pipeline,
     all: &[Listed],
     report: &TableReport,
-) -> Value {
+) -> TableRemedy {
     let advice = match comparison.is_cut_over {
         true => Advice { text: CUT_OVER.to_owned(), has_snapshot: false },
         false => advice(pipeline, all, &[report]),
     };
-    json!({ "snapshot": advice.has_snapshot, "do": advice.text })
+    build!(TableRemedy { snapshot: advice.has_snapshot, action: advice.text })
 }

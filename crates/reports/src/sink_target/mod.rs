@@ -22,13 +22,15 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session};
+use highwater_api::build;
+use highwater_api::problem::ErrorObject;
+use highwater_api::target::{SinkTarget, TargetFeed};
 use highwater_connector::ConnectorError;
 use highwater_control::cluster::Cluster;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Kinds;
 use highwater_kafka::Bootstrap;
 use highwater_worker::{ConnectorSummary, Feed, SinkInputs, Worker};
-use serde_json::{Value, json};
 
 use self::place::SinkKind;
 use crate::response::{connector_not_found, http_error};
@@ -99,7 +101,7 @@ impl Targets {
         &self,
         sink: &ConnectorSummary,
         pass: &Session,
-    ) -> Result<Option<Value>, ConnectorError> {
+    ) -> Result<Option<SinkTarget>, ConnectorError> {
         let Some(inputs) = self.worker.sink_inputs(&sink.name).await? else { return Ok(None) };
         let kind = SinkKind::of(&self.kinds, inputs.settings.class);
         // The target's address and its names for tables are parts of the configuration.
@@ -108,16 +110,15 @@ impl Targets {
         for feed in &inputs.feeds {
             let mut entry = self.feed(sink, &inputs, feed, pass).await;
             if !is_open {
-                let tables = entry.get_mut("tables").and_then(Value::as_array_mut);
-                tables.into_iter().flatten().for_each(|table| table["target"] = Value::Null);
+                entry.tables.iter_mut().for_each(|table| table.target = None);
             }
             feeds.push(entry);
         }
-        Ok(Some(json!({
-            "name": sink.name,
-            "kind": kind.name(),
-            "target": is_open.then(|| kind.place(&inputs.settings.shown)),
-            "feeds": feeds,
+        Ok(Some(build!(SinkTarget {
+            name: sink.name.clone(),
+            kind: kind.name().to_owned(),
+            target: is_open.then(|| kind.place(&inputs.settings.shown)),
+            feeds,
         })))
     }
 
@@ -127,33 +128,31 @@ impl Targets {
         inputs: &SinkInputs,
         feed: &Feed,
         pass: &Session,
-    ) -> Value {
+    ) -> TargetFeed {
         let is_visible =
             |source: &&str| pass.allows(Operation::Describe, Resource::Connector(source));
         let source = feed.source.as_deref().filter(is_visible);
-        let mut entry = json!({
-            "source": source,
-            "source_hidden": source.is_none() && feed.source.is_some(),
-            "topics": feed.topics,
-            "replication": false,
-            "tables": [],
+        let mut entry = build!(TargetFeed {
+            source: source.map(str::to_owned),
+            source_hidden: source.is_none() && feed.source.is_some(),
+            topics: feed.topics.clone(),
         });
         let Some(source) = source else { return entry };
         let trail = feed.trail.as_deref();
         let kind = SinkKind::of(&self.kinds, inputs.settings.class);
         let Some(trail) = trail.filter(|_| matches!(kind, SinkKind::Copy(_))) else {
-            entry["tables"] = json!(tables::delivered(&kind, inputs, feed));
+            entry.tables = tables::delivered(&kind, inputs, feed);
             return entry;
         };
-        entry["replication"] = true.into();
+        entry.replication = true;
         let replication = self.replication(sink, inputs, source, trail).await;
-        entry["tables"] = json!(tables::replicated(&kind, inputs, feed, replication.as_ref().ok()));
+        entry.tables = tables::replicated(&kind, inputs, feed, replication.as_ref().ok());
         match replication {
             Ok(Replication { position, unconfirmed, .. }) => {
-                entry["snapshot_requested"] = position.captured.has_pending_signals.into();
-                entry["backlog_partial"] = unconfirmed.doubt.is_some().into();
+                entry.snapshot_requested = Some(position.captured.has_pending_signals);
+                entry.backlog_partial = Some(unconfirmed.doubt.is_some());
             }
-            Err(error) => entry["error"] = json!(error),
+            Err(error) => entry.error = Some(ErrorObject::of(error)),
         }
         entry
     }

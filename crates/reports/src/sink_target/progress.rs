@@ -5,47 +5,27 @@
 
 use std::collections::BTreeMap;
 
+pub(super) use highwater_api::target::TableState as State;
 use highwater_cdc::baseline::ReadState;
 use highwater_control::kind::{Settings, setting};
 use highwater_control::text::items;
 use highwater_worker::{ConnectorSummary, TrailPosition};
-use serde::Serialize;
 use serde_json::Value;
 
 use super::backlog::Unconfirmed;
 
 const INCOMPLETE: &str = "The sink reports that the copy is incomplete.";
 
-/// The states of a table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum State {
-    Waiting,
-    Copying,
-    /// The target has confirmed the rows, but later changes are not being applied.
-    Copied,
-    /// The target has confirmed the rows, and both connectors run.
-    Following,
-    /// The settings do not copy the rows that existed before the start.
-    ChangesOnly,
-    /// The copy is known to differ until a snapshot repairs it.
-    Stale,
-    LeftOut,
-    /// The sink keeps no copy, and delivers the table's records.
-    Selected,
-    Unknown,
-}
-
 /// A table's state, with its reason and numbers. 64-bit numbers are strings (rule U1).
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Progress {
     pub(super) state: State,
-    reason: Option<String>,
+    pub(super) reason: Option<String>,
     /// The rows that the source has read in the snapshot that it is taking.
-    rows_read: Option<String>,
-    rows_estimate: Option<String>,
+    pub(super) rows_read: Option<String>,
+    pub(super) rows_estimate: Option<String>,
     /// The snapshot rows in the trail that the target has not confirmed.
-    rows_unconfirmed: Option<String>,
+    pub(super) rows_unconfirmed: Option<String>,
 }
 
 impl Progress {
@@ -301,13 +281,13 @@ mod tests {
         };
         change(&mut replication);
         let subjects = tables.map(|table| Subject { table, copy: Some(table.replace("s.", "")) });
-        replication.progress(&subjects).iter().map(|progress| progress.state).collect()
+        replication.progress(&subjects).iter().map(|progress| progress.state.clone()).collect()
     }
 
     #[test]
     fn a_table_is_copied_only_after_the_target_has_confirmed_it() {
         use State::{Copied, Copying, Following, Unknown, Waiting};
-        assert_eq!(states(|_| ()), [Following; 2]);
+        assert_eq!(states(|_| ()), [Following.clone(), Following]);
         let pending = |is_reached| [("s.a".to_owned(), PendingCopy { rows: 0, is_reached })].into();
         assert_eq!(states(|it| it.unconfirmed.tables = pending(true)), [Copying, Following]);
         assert_eq!(states(|it| it.unconfirmed.tables = pending(false)), [Waiting, Following]);
@@ -335,7 +315,7 @@ mod tests {
         };
         assert_eq!(warned("a", ""), [Stale, Following]);
         assert_eq!(warned("a", " (1 more tables are incomplete)"), [Stale, Unknown]);
-        assert_eq!(warned("other", ""), [Unknown; 2]);
+        assert_eq!(warned("other", ""), [Unknown.clone(), Unknown]);
         assert_eq!(
             states(|it| it.sink = sink_with("tables_incomplete", "s.b")),
             [Following, Stale]

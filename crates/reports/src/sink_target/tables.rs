@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_api::build;
+use highwater_api::target::TargetTable;
 use highwater_cdc::baseline::ReadState;
 use highwater_cdc::rules::{Lineage, Rules};
 use highwater_cdc::schema::SchemaHistory;
@@ -10,19 +12,14 @@ use highwater_connector::{TableDescription, name_parts};
 use highwater_control::kind::{Naming, setting};
 use highwater_control::text::items;
 use highwater_worker::{Feed, SinkInputs};
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::place::SinkKind;
 use super::progress::{Progress, Replication, State, Subject};
 
-/// A source table, its name in the target and its state.
-#[derive(Serialize)]
-pub(super) struct Table {
-    table: String,
-    target: Option<String>,
-    #[serde(flatten)]
-    progress: Progress,
+fn listed(table: String, target: Option<String>, progress: Progress) -> TargetTable {
+    let Progress { state, reason, rows_read, rows_estimate, rows_unconfirmed } = progress;
+    build!(TargetTable { table, target, state, reason, rows_read, rows_estimate, rows_unconfirmed })
 }
 
 /// Returns the source's current tables by name. A partitioned table has no rows of its own.
@@ -57,7 +54,7 @@ pub(super) fn replicated(
     inputs: &SinkInputs,
     feed: &Feed,
     replication: Option<&Replication>,
-) -> Vec<Table> {
+) -> Vec<TargetTable> {
     let (described, naming) = (described(feed), naming(inputs, feed));
     let captured = replication.and_then(|known| known.position.captured.tables.as_ref());
     let captured = captured.into_iter().flatten();
@@ -77,14 +74,14 @@ pub(super) fn replicated(
     };
     let entry = |(Subject { table, copy }, progress): (Subject<'_>, Progress)| {
         let root = described.get(table).and_then(|own| merged_into(&naming, own));
-        Table { table: table.to_owned(), target: root.map_or(copy, copy_of), progress }
+        listed(table.to_owned(), root.map_or(copy, copy_of), progress)
     };
     subjects.into_iter().zip(progress).map(entry).collect()
 }
 
 /// Lists the tables of a feed whose progress is not tracked, and whether the sink's rules select
 /// them.
-pub(super) fn delivered(kind: &SinkKind, inputs: &SinkInputs, feed: &Feed) -> Vec<Table> {
+pub(super) fn delivered(kind: &SinkKind, inputs: &SinkInputs, feed: &Feed) -> Vec<TargetTable> {
     let naming = naming(inputs, feed);
     let rules = inputs.rules.as_ref().map(table_rules).unwrap_or_default();
     let mut lineage = Lineage::default();
@@ -102,7 +99,7 @@ pub(super) fn delivered(kind: &SinkKind, inputs: &SinkInputs, feed: &Feed) -> Ve
             Progress::of(State::Selected)
         };
         let target = kind.table_name(&naming, &table, topic).filter(|_| !inputs.reroutes);
-        Some(Table { table, target, progress })
+        Some(listed(table, target, progress))
     };
     described(feed).into_iter().filter_map(entry).collect()
 }

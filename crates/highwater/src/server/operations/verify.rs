@@ -13,6 +13,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use highwater_api::build;
+use highwater_api::problem::ErrorObject;
+use highwater_api::verify::{
+    FinishedComparison, UnfinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
+};
 use highwater_control::connector::Connector;
 use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::kind::Kinds;
@@ -22,8 +27,7 @@ use highwater_reports::response::http_error;
 use highwater_worker::{Feed, SinkInputs, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::Notify;
 
 use super::caller::{Caller, LocalApi};
@@ -61,7 +65,7 @@ struct JobStatus {
     warnings: Vec<String>,
     is_cancelled: bool,
     finished_at: Option<Timestamp>,
-    result: Option<Result<Value, CommandError>>,
+    result: Option<Result<FinishedComparison, CommandError>>,
 }
 
 impl Progress for &Job {
@@ -108,28 +112,39 @@ impl Job {
         self.cancellation.notify_one();
     }
 
-    fn finish(&self, result: Result<Value, CommandError>) {
+    fn finish(&self, result: Result<FinishedComparison, CommandError>) {
         let mut status = self.status.lock();
         (status.result, status.finished_at) = (Some(result), Some(Timestamp::now()));
     }
 
     /// Only a comparison that ran to its end has tables, and can be equal (rule U7).
-    fn json(&self) -> Value {
+    fn response(&self) -> VerifyStatus {
         let status = self.status.lock();
-        let mut report = match (&status.result, status.is_cancelled) {
-            (None, false) => json!({ "state": "running", "step": status.step }),
-            (None, true) => json!({ "state": "cancelling", "step": status.step }),
-            (Some(_), true) => json!({ "state": "cancelled" }),
-            (Some(Err(error)), false) => json!({ "state": "failed", "error": error }),
-            (Some(Ok(result)), false) => result.clone(),
+        let unfinished = |state, error| {
+            let step = status.result.is_none().then(|| status.step.clone());
+            VerifyStage::Unfinished(build!(UnfinishedComparison { state, step, error }))
         };
-        report["equal"] = (report["state"] == "equal").into();
-        report["source"] = self.source.as_str().into();
-        report["recheck_seconds"] = self.recheck_seconds.into();
-        report["started_at"] = format!("{:.0}", self.started_at).into();
-        report["finished_at"] = status.finished_at.map(|time| format!("{time:.0}")).into();
-        report["warnings"] = json!(status.warnings);
-        report
+        let stage = match (&status.result, status.is_cancelled) {
+            (None, false) => unfinished(VerifyState::Running, None),
+            (None, true) => unfinished(VerifyState::Cancelling, None),
+            (Some(_), true) => unfinished(VerifyState::Cancelled, None),
+            (Some(Err(error)), false) => {
+                unfinished(VerifyState::Failed, Some(ErrorObject::of(error)))
+            }
+            (Some(Ok(result)), false) => {
+                let mut result = result.clone();
+                result.report.equal = result.state == VerifyState::Equal;
+                VerifyStage::Finished(result)
+            }
+        };
+        build!(VerifyStatus {
+            stage,
+            source: Some(self.source.clone()),
+            recheck_seconds: Some(self.recheck_seconds),
+            started_at: Some(format!("{:.0}", self.started_at)),
+            finished_at: Some(status.finished_at.map(|time| format!("{time:.0}"))),
+            warnings: Some(status.warnings.clone())
+        })
     }
 }
 
@@ -153,28 +168,22 @@ impl Jobs {
     }
 }
 
-/// The optional body of a POST.
-#[derive(Deserialize, Default)]
-#[serde(deny_unknown_fields)]
-struct Options {
-    recheck_seconds: Option<u64>,
-}
-
-impl Options {
-    fn parse(body: &[u8]) -> Result<Self, CommandError> {
-        let options =
-            if body.is_empty() { Ok(Self::default()) } else { serde_json::from_slice(body) };
-        let what = match options {
-            Ok(Self { recheck_seconds: Some(seconds) }) if seconds > MAX_RECHECK_SECONDS => {
-                format!("recheck_seconds is above {MAX_RECHECK_SECONDS}")
-            }
-            Ok(options) => return Ok(options),
-            Err(error) => format!("the request body is invalid: {error}"),
-        };
-        Err(CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what).remedy(format!(
-            r#"send no body, or {{"recheck_seconds": N}} with N from 0 to {MAX_RECHECK_SECONDS}"#
-        )))
-    }
+/// Parses the optional body of a POST.
+fn options(body: &[u8]) -> Result<VerifyRequest, CommandError> {
+    let options =
+        if body.is_empty() { Ok(VerifyRequest::default()) } else { serde_json::from_slice(body) };
+    let what = match options {
+        Ok(VerifyRequest { recheck_seconds: Some(seconds), .. })
+            if seconds > MAX_RECHECK_SECONDS =>
+        {
+            format!("recheck_seconds is above {MAX_RECHECK_SECONDS}")
+        }
+        Ok(options) => return Ok(options),
+        Err(error) => format!("the request body is invalid: {error}"),
+    };
+    Err(CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what).remedy(format!(
+        r#"send no body, or {{"recheck_seconds": N}} with N from 0 to {MAX_RECHECK_SECONDS}"#
+    )))
 }
 
 fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Response {
@@ -231,7 +240,7 @@ async fn compare(
     caller: &Caller,
     job: &Job,
     pipeline: &StoredPipeline,
-) -> Result<Value, CommandError> {
+) -> Result<FinishedComparison, CommandError> {
     let Operations { worker, host, .. } = &*caller.operations;
     let current = async |name| {
         worker.current_settings(name).await.map_err(|error| {
@@ -250,15 +259,14 @@ async fn show(
     State(operations): State<Arc<Operations>>,
     Extension(jobs): Extension<Arc<Jobs>>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Response> {
+) -> Result<Json<VerifyStatus>, Response> {
     let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
     // The result for other settings may describe another target.
     let job =
         jobs.get(&name).filter(|job| job.is_running() || job.settings == inputs.settings.shown);
-    let mut report =
-        job.map_or_else(|| json!({ "state": "none", "equal": false }), |job| job.json());
-    report["obstacle"] =
-        pipeline_of(&operations.kinds, &name, &inputs).err().map(|error| error.what).into();
+    let mut report = job.map(|job| job.response()).unwrap_or_default();
+    report.obstacle =
+        Some(pipeline_of(&operations.kinds, &name, &inputs).err().map(|error| error.what));
     Ok(Json(report))
 }
 
@@ -268,7 +276,7 @@ async fn start(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Response, Response> {
-    let Options { recheck_seconds } = Options::parse(&body).map_err(refusal)?;
+    let VerifyRequest { recheck_seconds, .. } = options(&body).map_err(refusal)?;
     let operations = Arc::clone(&caller.operations);
     let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
     let pipeline = pipeline_of(&operations.kinds, &name, &inputs).map_err(refusal)?;
@@ -280,24 +288,24 @@ async fn start(
     let work = async move || {
         tokio::select! {
             biased;
-            () = running.cancellation.notified() => Ok(Value::Null),
+            () = running.cancellation.notified() => Ok(FinishedComparison::default()),
             result = within(TIME_LIMIT, compare(&caller, &running, &pipeline)) => result,
         }
     };
     tokio::spawn(async move { ending.finish(operations.run(work).await.flatten()) });
-    Ok((StatusCode::ACCEPTED, Json(job.json())).into_response())
+    Ok((StatusCode::ACCEPTED, Json(job.response())).into_response())
 }
 
 async fn cancel(
     State(operations): State<Arc<Operations>>,
     Extension(jobs): Extension<Arc<Jobs>>,
     Path(name): Path<String>,
-) -> Result<Json<Value>, Response> {
+) -> Result<Json<VerifyStatus>, Response> {
     // The comparison of a sink that has been deleted can be cancelled too.
     match jobs.get(&name).filter(|job| job.is_running()) {
         Some(job) => {
             job.cancel();
-            Ok(Json(job.json()))
+            Ok(Json(job.response()))
         }
         None => show(State(operations), Extension(jobs), Path(name)).await,
     }
@@ -315,12 +323,12 @@ mod tests {
     fn a_cancelled_comparison_is_never_equal() {
         let (cancelled, finished) = (job(), job());
         cancelled.cancel();
-        assert_eq!(cancelled.json()["state"], "cancelling");
+        assert_eq!(json!(cancelled.response())["state"], "cancelling");
         for job in [&cancelled, &finished] {
-            job.finish(Ok(json!({ "state": "equal", "tables": [] })));
+            job.finish(Ok(build!(FinishedComparison { state: VerifyState::Equal })));
         }
         finished.cancel();
-        let [cancelled, finished] = [cancelled, finished].map(|job| job.json());
+        let [cancelled, finished] = [cancelled, finished].map(|job| json!(job.response()));
         assert_eq!([&cancelled["equal"], &finished["equal"]], [false, true]);
         assert!(cancelled["tables"].is_null());
     }
