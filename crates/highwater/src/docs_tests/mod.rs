@@ -8,3 +8,4 @@ mod reference;
 mod reference_commands;
 mod reference_example;
 mod remedy_commands;
+mod routes_reference;
