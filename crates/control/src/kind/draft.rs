@@ -10,7 +10,7 @@ use crate::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::remedy;
-use crate::remedy::{RENAME, RETRY};
+use crate::remedy::{RENAME, RETRY, Remedy};
 use crate::selection::selected;
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
@@ -20,7 +20,7 @@ use crate::text::printable;
 pub const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
 
 /// Returns the error for a target that is unsafe or unusable.
-pub fn rejected(what: &str, remedy: &str) -> CommandError {
+pub fn rejected(what: &str, remedy: impl Into<Remedy>) -> CommandError {
     CommandError::unchanged(Exit::Refused, REJECTED, printable(what.as_bytes())).remedy(remedy)
 }
 

@@ -1,9 +1,10 @@
 //! Watches the tasks that an operation has started.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::Method;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::Server;
 use super::status::{RESTARTING, doing, telling};

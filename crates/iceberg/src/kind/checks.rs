@@ -6,6 +6,7 @@ use highwater_connector::qualified_name;
 use highwater_control::error::CommandError;
 use highwater_control::kind::rejected;
 use highwater_control::operator::Operator;
+use highwater_control::remedy::Remedy;
 use highwater_control::selection::qualified;
 use highwater_control::server::Server;
 use highwater_control::text::{plain, printable, shell_word};
@@ -65,7 +66,7 @@ pub(super) async fn refuse_other_cluster(
          to overwrite its tables, add --sink-set {}",
         shell_word(&format!("{REPLACED_CLUSTER}={}", printable(owner.as_bytes())))
     );
-    Err(rejected(&what, &remedy))
+    Err(rejected(&what, Remedy::either(remedy, "choose another location")))
 }
 
 /// Fails if the name of a table's copy belongs to a table that this sink did not create.
@@ -84,7 +85,7 @@ pub(super) fn refuse_foreign_tables(
             format!("the Iceberg table {} already exists, and {owner}", lake.copy_name(&source));
         return Err(rejected(
             &what,
-            &format!("add --sink-set {NAMESPACE}=NAME, or choose another target"),
+            format!("add --sink-set {NAMESPACE}=NAME, or choose another target"),
         ));
     }
     Ok(())

@@ -26,12 +26,10 @@ pub(crate) async fn check_offset_change(
     match checked(settings, change, wanted).await {
         Ok(offset) => Ok(OffsetDecision::Accepted(Some(offset.offset()))),
         Err(error) if error.retry == Retry::Backoff && error.code != code::AHEAD => Err(error),
-        Err(ConnectorError { what, code: code::RESET, .. }) => {
-            Ok(OffsetDecision::Refused {
-                what: format!("the offset is wrong, or {what}"),
-                remedy: HOW.to_owned(),
-            })
-        }
+        Err(ConnectorError { what, code: code::RESET, .. }) => Ok(OffsetDecision::Refused {
+            what: format!("the offset is wrong, or {what}"),
+            remedy: HOW.to_owned(),
+        }),
         Err(ConnectorError { what, kind: ErrorKind::Position | ErrorKind::Data, code, .. })
             if code != code::CONFIG =>
         {

@@ -107,8 +107,7 @@ fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
         if is_about(finding, EXCLUDED_COLUMNS).unwrap_or_else(|| is_unmatched_in_0_3(finding, list))
         {
             finding["severity"] = "error".into();
-            finding["do"] =
-                "correct --exclude-columns, which takes TABLE.COLUMN".into();
+            finding["do"] = "correct --exclude-columns, which takes TABLE.COLUMN".into();
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Waits for a pipeline to catch up. The source connector must first write all changes committed so
 //! far, and the sink must then apply them. Also used by `highwater verify`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater_api::build;
 use highwater_api::moves::{Certainty, MovePlan, MoveRequest};
@@ -11,6 +11,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, fetch, own_path, path, post};
 use highwater_control::text::plain;
 use serde_json::Value;
+use tokio::time::Instant;
 
 /// The time between two requests for a status.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(300);
