@@ -19,7 +19,7 @@ pub(super) struct Review {
     pub(super) findings: Vec<Value>,
     /// Whether some checks did not finish.
     pub(super) is_busy: bool,
-    /// Whether the request changes the excluded columns.
+    /// Whether the request excludes further columns.
     pub(super) has_new_exclusions: bool,
 }
 
@@ -32,9 +32,7 @@ impl Review {
         stored: Option<&Value>,
         mut findings: Vec<Value>,
     ) -> Result<Self, CommandError> {
-        let old_list = stored.map(|stored| &stored[EXCLUDED_COLUMNS]);
-        let has_new_exclusions =
-            plan.excludes_columns && old_list != Some(&config[EXCLUDED_COLUMNS]);
+        let has_new_exclusions = !plan.new_exclusions(stored).is_empty();
         let is_busy = findings.extract_if(.., |finding| is_busy(finding)).count() > 0;
         // The task only warns of a mistyped column, and captures it.
         if is_busy && has_new_exclusions {

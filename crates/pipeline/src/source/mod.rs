@@ -1,8 +1,10 @@
 //! Checks and starts the source connector of a pipeline.
 //!
 //! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
+//! `lists` keeps what an earlier run has selected or hidden.
 
 mod findings;
+pub(crate) mod lists;
 pub(crate) mod plan;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -12,7 +14,7 @@ use std::collections::HashSet;
 use highwater_connector::SourceKind;
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
-use highwater_control::operator::Event;
+use highwater_control::operator::{Event, Operator};
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::server::Server;
 use highwater_control::server::configs::{self, changed_keys};
@@ -24,7 +26,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use self::findings::{Review, is_login_refused};
-use self::plan::Plan;
+use self::plan::{EXCLUDED_COLUMNS, Plan, exclusions};
 
 pub use plan::SourceRequest;
 
@@ -41,7 +43,13 @@ pub(crate) async fn checked_config(
     let with_password = Remedy::password(plan.form.password_variable(), "the password");
     loop {
         let config = Value::from(plan.config(stored)?);
-        let checked = configs::check(api, &plan.name, &config, true).await;
+        // An earlier pattern may match nothing today, after a rename, and must not count as mistyped.
+        let mut proposed = config.clone();
+        let added = plan.new_exclusions(stored);
+        if !added.is_empty() {
+            proposed[EXCLUDED_COLUMNS] = added.join(",").into();
+        }
+        let checked = configs::check(api, &plan.name, &proposed, true).await;
         // A source that requires a password does not try to log in without one.
         let lacks_password = config[password_key].is_null()
             && checked.as_ref().is_err_and(|error| error.is_about(password_key));
@@ -50,7 +58,7 @@ pub(crate) async fn checked_config(
             Err(error) if lacks_password => return Err(error.remedy(with_password)),
             checked => checked?.unwrap_or_default(),
         };
-        let review = Review::of(plan, &config, stored, findings)?;
+        let review = Review::of(plan, &proposed, stored, findings)?;
         if review.is_busy {
             operator.report(Event::SourceBusy);
         }
@@ -67,7 +75,30 @@ pub(crate) async fn checked_config(
         if review.has_new_exclusions && stored.is_some() {
             operator.warn("values that were captured before this exclusion stay in the trail and in its targets");
         }
+        if let Some(stored) = stored {
+            report_exclusions(operator, plan, stored, &config);
+        }
         return Ok(config);
+    }
+}
+
+/// Reports the columns that a request reveals, and those that stay hidden although it omits them.
+fn report_exclusions(operator: &dyn Operator, plan: &Plan, stored: &Value, config: &Value) {
+    let [before, after] = [stored, config].map(|it| it.as_object().map_or("", exclusions));
+    let revealed = lists::difference(before, after);
+    if !revealed.is_empty() {
+        operator.warn(&format!(
+            "no longer excluding {}, for every destination of {}",
+            lists::names(&revealed),
+            plan.name
+        ));
+    }
+    let kept = lists::difference(after, exclusions(&plan.given));
+    if plan.given.contains_key(EXCLUDED_COLUMNS) && !kept.is_empty() {
+        operator.note(&format!(
+            "Still excluded: {}. To capture one again, add --reveal-columns NAME.",
+            lists::names(&kept)
+        ));
     }
 }
 

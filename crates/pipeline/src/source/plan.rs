@@ -8,8 +8,11 @@ use highwater_control::endpoint::{Endpoint, invalid_url};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Kinds;
 use highwater_control::remedy::{RENAME, Remedy};
+use highwater_control::text::safe;
 use highwater_database::{unwrapped_url, url_scheme};
 use serde_json::{Map, Value};
+
+use super::lists::{self, Revealed};
 
 pub(crate) const EXCLUDED_COLUMNS: &str = "column.exclude.list";
 pub(crate) const TABLES: &str = "table.include.list";
@@ -28,6 +31,8 @@ pub struct SourceRequest {
     pub tables: Vec<String>,
     /// The columns that never leave the source connector.
     pub exclude_columns: Vec<String>,
+    /// The columns that an earlier run excluded, and that are captured from now on.
+    pub reveal_columns: Vec<String>,
     /// The pipeline's name. The default is the database's.
     pub name: Option<String>,
     /// Further settings of the connector.
@@ -47,6 +52,7 @@ pub(crate) struct Plan {
     pub(crate) given: Map<String, Value>,
     /// Whether `--exclude-columns` is given.
     pub(crate) excludes_columns: bool,
+    revealed: Vec<Revealed>,
     /// Default connector settings, used only when the connector is new.
     defaults: BTreeMap<String, String>,
     /// Whether the arguments select tables or databases. If so, that selection replaces the
@@ -104,22 +110,19 @@ impl Plan {
         let has_selection = !request.tables.is_empty()
             || [tables_key, form.database_key()].iter().any(|key| set.contains_key(*key));
         let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
+        let table_pattern = |table: &str| {
+            let mut lists = form.table_settings(&database, &qualified(&[table.to_owned()]));
+            lists.remove(tables_key).unwrap_or_default()
+        };
         let excludes_columns = !request.exclude_columns.is_empty();
         if excludes_columns {
-            if let Some(catalog) = form.kind().unconfirmed_columns() {
-                return Err(unconfirmable_columns(form.kind().product(), catalog));
-            }
-            if set.contains_key(EXCLUDED_COLUMNS) {
-                let what = format!("--exclude-columns cannot be combined with {EXCLUDED_COLUMNS}");
-                return Err(CommandError::usage(what).remedy("omit one of them"));
-            }
-            let list = column_list(&request.exclude_columns, |table| {
-                let mut lists = form.table_settings(&database, &qualified(&[table.to_owned()]));
-                lists.remove(tables_key).unwrap_or_default()
-            })?;
-            given.insert(EXCLUDED_COLUMNS.to_owned(), list.into());
+            given.insert(
+                EXCLUDED_COLUMNS.to_owned(),
+                excluded_columns(request, form, table_pattern)?.into(),
+            );
         }
         given.extend(set);
+        let revealed = revealed_columns(request, &given, table_pattern)?;
         if !writes_trail(&given) && !request.allows_table_topics {
             return Err(CommandError::usage(
                 "this command reads a trail, so topic.routing must be trail",
@@ -143,6 +146,7 @@ impl Plan {
             form,
             given,
             excludes_columns,
+            revealed,
             defaults,
             has_selection,
             plain_tables,
@@ -159,6 +163,12 @@ impl Plan {
     /// source connector uses.
     pub(crate) fn key(&self, common: &'static str) -> &'static str {
         self.form.key(common)
+    }
+
+    /// Returns the patterns of `--exclude-columns` that the `stored` configuration lacks.
+    pub(super) fn new_exclusions(&self, stored: Option<&Value>) -> Vec<&str> {
+        let requested = if self.excludes_columns { exclusions(&self.given) } else { "" };
+        lists::difference(requested, stored.and_then(Value::as_object).map_or("", exclusions))
     }
 
     /// Returns the connector's complete configuration. `stored` is the configuration of an existing
@@ -214,7 +224,13 @@ impl Plan {
             key == database && stored.is_some() && !self.has_selection
                 || key == tables_key && has_plain_tables && self.plain_tables.is_some()
         };
+        let mut hidden = lists::union(exclusions(&config), exclusions(&self.given));
+        if !self.revealed.is_empty() {
+            hidden = lists::without(&hidden, &self.revealed)?;
+        }
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
+        // Replacing the list would send out the columns that an earlier run has hidden.
+        config.entry(EXCLUDED_COLUMNS).and_modify(|list| *list = hidden.into());
         Ok(config)
     }
 }
@@ -233,6 +249,46 @@ pub(crate) fn table_lists(
     Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
 }
 
+/// Returns the list for `--exclude-columns`.
+fn excluded_columns(
+    request: &SourceRequest,
+    form: &dyn UrlForm,
+    table_pattern: impl Fn(&str) -> String,
+) -> Result<String, CommandError> {
+    if let Some(catalog) = form.kind().unconfirmed_columns() {
+        return Err(unconfirmable_columns(form.kind().product(), catalog));
+    }
+    if request.settings.contains_key(EXCLUDED_COLUMNS) {
+        let what = format!("--exclude-columns cannot be combined with {EXCLUDED_COLUMNS}");
+        return Err(CommandError::usage(what).remedy("omit one of them"));
+    }
+    column_list("--exclude-columns", &request.exclude_columns, table_pattern)
+}
+
+/// Parses `--reveal-columns`. Fails if the `given` settings exclude one of them.
+fn revealed_columns(
+    request: &SourceRequest,
+    given: &Map<String, Value>,
+    table_pattern: impl Fn(&str) -> String,
+) -> Result<Vec<Revealed>, CommandError> {
+    let excluded = lists::patterns(exclusions(given));
+    let parse = |name: &String| {
+        let pattern = column_list("--reveal-columns", std::slice::from_ref(name), &table_pattern)?;
+        let column = Revealed { name: name.trim().to_owned(), pattern };
+        if excluded.iter().any(|entry| column.is_entry(entry)) {
+            let what = format!("{} cannot be both excluded and revealed", safe(name));
+            return Err(CommandError::usage(what).remedy("omit one of them"));
+        }
+        Ok(column)
+    };
+    request.reveal_columns.iter().map(parse).collect()
+}
+
+/// Returns the list of excluded columns in a configuration.
+pub(super) fn exclusions(config: &Map<String, Value>) -> &str {
+    config.get(EXCLUDED_COLUMNS).and_then(Value::as_str).unwrap_or_default()
+}
+
 /// Some sources report a mistyped column only after their start, when the values are captured.
 fn unconfirmable_columns(product: &str, catalog: &str) -> CommandError {
     CommandError::usage(format!(
@@ -244,15 +300,16 @@ fn unconfirmable_columns(product: &str, catalog: &str) -> CommandError {
     ))
 }
 
-/// Converts `--exclude-columns` to a list of regular expressions. `table_pattern` converts a table's
+/// Converts a flag's columns to a list of regular expressions. `table_pattern` converts a table's
 /// name as `--tables` does.
 fn column_list(
+    flag: &str,
     columns: &[String],
     table_pattern: impl Fn(&str) -> String,
 ) -> Result<String, CommandError> {
     let pattern = |text: &String| match split_column(text.trim()) {
-        (Some(""), _) | (_, "") => Err(CommandError::usage("--exclude-columns has an empty name")
-            .remedy("write --exclude-columns customers.email,password_hash")),
+        (Some(""), _) | (_, "") => Err(CommandError::usage(format!("{flag} has an empty name"))
+            .remedy(format!("write {flag} customers.email,password_hash"))),
         (table, column) => {
             let table = table.map_or_else(|| ".*".to_owned(), &table_pattern);
             Ok(format!(r"{table}\.{}", wildcard_pattern(column)))

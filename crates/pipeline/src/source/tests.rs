@@ -28,6 +28,7 @@ pub(crate) fn plan(arguments: &[&str]) -> Result<Plan, CommandError> {
         url: arguments[0].to_owned(),
         tables: list("--tables"),
         exclude_columns: list("--exclude-columns"),
+        reveal_columns: list("--reveal-columns"),
         name: list("--name").pop(),
         settings: patched(&list("--set"), &[])?,
         allows_table_topics: arguments.contains(&"--print"),

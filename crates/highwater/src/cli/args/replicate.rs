@@ -62,9 +62,12 @@ pub(crate) struct ReplicateArguments {
     pub(crate) tables: Vec<String>,
     /// Columns whose values never leave the source connector, as TABLE.COLUMN or, for every table,
     /// COLUMN, separated by commas. Key columns cannot be excluded. Not available for Oracle.
-    /// [default: none, or those of the earlier run]
+    /// Columns that an earlier run excluded stay excluded.
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     pub(crate) exclude_columns: Vec<String>,
+    /// Columns that an earlier run excluded, to capture from now on for every destination.
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    pub(crate) reveal_columns: Vec<String>,
     /// Name of the source connector and its trail. The sink is NAME-sink. [default: the source database's name]
     #[arg(long)]
     pub(crate) name: Option<String>,

@@ -61,6 +61,7 @@ fn source(arguments: &CaptureArguments) -> Result<SourceRequest, CommandError> {
     source.url = arguments.database.clone();
     source.tables = arguments.tables.clone();
     source.exclude_columns = arguments.exclude_columns.clone();
+    source.reveal_columns = arguments.reveal_columns.clone();
     source.name = arguments.name.clone();
     source.settings = patched(&arguments.set, &[])?;
     source.allows_table_topics = arguments.print;

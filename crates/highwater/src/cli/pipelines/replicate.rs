@@ -64,6 +64,7 @@ fn source(arguments: &ReplicateArguments) -> Result<SourceRequest, CommandError>
     source.url = arguments.urls.source.clone();
     source.tables = arguments.tables.clone();
     source.exclude_columns = arguments.exclude_columns.clone();
+    source.reveal_columns = arguments.reveal_columns.clone();
     source.name = arguments.name.clone();
     source.settings = patched(&arguments.set, &[])?;
     Ok(source)

@@ -1,0 +1,31 @@
+"""A second command on a database does no harm to the destinations of the first."""
+
+# suite: part=second-command
+
+from testing.e2e.verify.engines import Schema
+from testing.e2e.verify.replicate_test import ReplicateTest
+
+SHOP = """CREATE TABLE users (id int PRIMARY KEY, card varchar(20), pin varchar(20));
+    INSERT INTO users VALUES (1, 'CARD-1', 'PIN-1');
+    CREATE TABLE orders (id int PRIMARY KEY, note varchar(20)); INSERT INTO orders VALUES (1, 'first order')"""
+
+
+class SecondCommand(ReplicateTest):
+    def start(self, engine, flags=""):
+        self.source, self.target = Schema.create(engine), Schema.create(engine)
+        self.source.run(SHOP)
+        self.addCleanup(self.paste, "Remove", self.catch_up(flags))
+
+    def catch_up(self, flags=""):
+        return self.replicate(self.source, self.target, f"--until-caught-up {flags}")
+
+    def test_a_column_stays_hidden_until_it_is_revealed_by_name(self):
+        for engine in "postgres", "mysql":
+            self.start(engine, "--exclude-columns users.card")
+            self.assertRegex(self.catch_up("--exclude-columns users.pin"), r"Still excluded: \S+\.users\.card\.")
+            self.source.run("INSERT INTO users VALUES (2, 'CARD-2', 'PIN-2')")
+            self.catch_up()
+            self.assertNotRegex(self.shell(f"highwater topic read {self.source.name}"), "CARD-|PIN-2")
+            self.catch_up("--reveal-columns users.card")
+            self.assertEqual(self.target.run("SELECT card FROM users ORDER BY id").split(), ["CARD-1", "CARD-2"])
+            self.assertNotIn("PIN-2", self.shell(f"highwater topic read {self.source.name}"))
