@@ -29,3 +29,15 @@ class SecondCommand(ReplicateTest):
             self.catch_up("--reveal-columns users.card")
             self.assertEqual(self.target.run("SELECT card FROM users ORDER BY id").split(), ["CARD-1", "CARD-2"])
             self.assertNotIn("PIN-2", self.shell(f"highwater topic read {self.source.name}"))
+
+    def test_watching_one_table_keeps_the_others_in_the_replica(self):
+        self.start("postgres")
+        capture = f"XDG_STATE_HOME={self.folder} highwater capture {self.source.url()} --tables users"
+        self.source.run("INSERT INTO orders VALUES (2, 'second order'); INSERT INTO users VALUES (2, 'CARD-2', '')")
+        # The snapshot has two marks and one row.
+        printed = self.shell(f"{capture} --count 4")
+        self.assertIn("CARD-2", printed)
+        self.assertNotIn("order", printed)
+        self.source.run("INSERT INTO orders VALUES (3, 'third order')")
+        self.catch_up()
+        self.assertEqual(self.target.run("SELECT id FROM orders ORDER BY id").split(), ["1", "2", "3"])

@@ -1,4 +1,4 @@
-//! Combines a request's include and exclude lists with those of an existing connector (rule U8). No I/O.
+//! Combines a request's include and exclude lists with those of an existing connector. No I/O.
 
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::text::safe;

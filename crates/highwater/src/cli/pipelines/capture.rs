@@ -49,7 +49,7 @@ pub(crate) async fn run(
         let webhook_failure =
             async { Some(follow::supervise(api, capture.webhook()?, &mut HashSet::new()).await) };
         tokio::select! {
-            printed = follow::run(api, cli.output, capture.name(), arguments, checkpoint.as_deref()) => printed,
+            printed = follow::run(api, cli.output, &capture, arguments, checkpoint.as_deref()) => printed,
             Some(error) = webhook_failure => Err(error),
         }
     };

@@ -9,6 +9,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::status::{RESTARTING, failure, telling, warnings};
 use highwater_control::server::watch::Watch;
+use highwater_pipeline::capture::CheckedCapture;
 
 use crate::cli::api::{Api, segment};
 use crate::cli::args::capture::CaptureArguments;
@@ -30,13 +31,16 @@ pub(super) fn checkpoint(cluster_id: &str, name: &str) -> Option<PathBuf> {
 pub(super) async fn run(
     api: &Api,
     output: Output,
-    name: &str,
+    capture: &CheckedCapture,
     arguments: &CaptureArguments,
     checkpoint: Option<&Path>,
 ) -> Result<(), CommandError> {
+    let name = capture.name();
+    let shows = |table: &str| capture.shows(table);
+    let part = tail::Part { shard: None, shows_table: Some(&shows) };
     let begin = arguments.begin.as_deref().unwrap_or("earliest");
     let printing = async {
-        let printed = tail::run(api, output, name, begin, None, arguments.count, checkpoint).await;
+        let printed = tail::run(api, output, name, begin, part, arguments.count, checkpoint).await;
         printed.map_err(|error| match error.exit {
             Exit::Refused if arguments.begin.is_none() => {
                 error.remedy(format!("{RETRY} with --begin earliest"))

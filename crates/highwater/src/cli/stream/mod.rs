@@ -28,7 +28,8 @@ pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), Comman
         StreamCommand::Plan { name, objective } => plan::run(&api, name, objective).await,
         StreamCommand::Tail { name, begin, shard, count, checkpoint } => {
             let (shard, checkpoint) = (shard.as_deref(), checkpoint.as_deref());
-            return tail::run(&api, cli.output, name, begin, shard, *count, checkpoint).await;
+            let part = tail::Part { shard, shows_table: None };
+            return tail::run(&api, cli.output, name, begin, part, *count, checkpoint).await;
         }
     };
     Ok(report?.print(cli.output)?)

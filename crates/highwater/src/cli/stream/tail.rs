@@ -30,6 +30,28 @@ const LARGEST: usize = 1 << 30;
 
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
+/// The part of a stream that is printed.
+#[derive(Clone, Copy)]
+pub(crate) struct Part<'a> {
+    pub(crate) shard: Option<&'a str>,
+    /// Tests a table's qualified name. `None` prints all tables.
+    pub(crate) shows_table: Option<&'a dyn Fn(&str) -> bool>,
+}
+
+impl Part<'_> {
+    fn has(self, record: &RawValue) -> bool {
+        #[derive(serde::Deserialize)]
+        struct OfTable {
+            table: String,
+        }
+        self.shows_table.is_none_or(|shows| {
+            serde_json::from_str(unwrapped(record).get())
+                .ok()
+                .is_none_or(|OfTable { table }| shows(&table))
+        })
+    }
+}
+
 /// The state of a `stream tail` command, kept across reconnects.
 struct Tail<'a> {
     api: &'a Api,
@@ -38,7 +60,7 @@ struct Tail<'a> {
     /// Position at which the next connection begins: the requested one at first, then the last
     /// printed position.
     begin: String,
-    shard: Option<&'a str>,
+    part: Part<'a>,
     left: Option<u64>,
     checkpoint: Option<&'a Path>,
     /// Formatter for text output. `None` prints the records as raw JSON.
@@ -60,7 +82,7 @@ pub(crate) async fn run(
     output: Output,
     name: &str,
     begin: &str,
-    shard: Option<&str>,
+    part: Part<'_>,
     count: Option<u64>,
     checkpoint: Option<&Path>,
 ) -> Result<(), CommandError> {
@@ -76,7 +98,7 @@ pub(crate) async fn run(
     let path = format!("/services/v2/stream/{}", segment(name));
     let lines = (output == Output::Text).then(Lines::default);
     let mut tail =
-        Tail { api, path, begin, shard, left: count, checkpoint, lines, chunks: String::new() };
+        Tail { api, path, begin, part, left: count, checkpoint, lines, chunks: String::new() };
     let mut socket = match api.once_started(async || tail.connect().await).await {
         Err(pending) if pending.code == "snapshot_pending" => {
             output::note(&pending.what);
@@ -97,7 +119,7 @@ pub(crate) async fn run(
 impl Tail<'_> {
     async fn connect(&self) -> Result<Socket, CommandError> {
         let mut path = format!("{}?begin={}", self.path, segment(&self.begin));
-        path.extend(self.shard.map(|shard| format!("&shard={}", segment(shard))));
+        path.extend(self.part.shard.map(|shard| format!("&shard={}", segment(shard))));
         // The connection is opened separately, so the scheme does not decide on TLS.
         let (_, server) = self.api.url.split_once("://").unwrap_or_default();
         let request = format!("ws://{server}{path}").into_client_request();
@@ -168,6 +190,7 @@ impl Tail<'_> {
 
     fn print_record(&mut self, record: &RawValue) -> std::io::Result<()> {
         match &mut self.lines {
+            _ if !self.part.has(record) => Ok(()),
             None => output::line(record.get()),
             Some(lines) => {
                 let record = serde_json::from_str(unwrapped(record).get()).unwrap_or_default();
@@ -195,7 +218,9 @@ impl Tail<'_> {
                 continue;
             };
             last = Some(position);
-            if let Some(left) = &mut self.left {
+            if let Some(left) = &mut self.left
+                && self.part.has(record)
+            {
                 *left = left.saturating_sub(1);
                 if *left == 0 {
                     break;
