@@ -138,6 +138,7 @@ class Behaviour:
 
         self.topic = f"{self.name}-forwarded"
         self.highwater("topic", "create", self.topic)
+        self.assertEqual(json.loads(trail[0]["headers"][1])["vf"], "source")
         forward(trail[:-1])
         self.create({"write.mode": "history", "topics": self.topic})
         rows = ["r|1|first|", "u|2|first|id=1", "d|2||", "t|||"]

@@ -2,12 +2,13 @@
 //!
 //! Such a run never requests a snapshot, and it ends with a stopped sink whatever fails.
 
+use highwater_api::topics::{PageEnd, Record, RecordPage};
 use highwater_control::connector::Pipeline;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Marker, Phase, refused};
 use highwater_control::remedy::RETRY;
-use highwater_control::server::{Server, url_flag};
-use highwater_control::text::{items, plain, segment, shell_word};
+use highwater_control::server::{Server, fetch, url_flag};
+use highwater_control::text::{segment, shell_word};
 use serde_json::Value;
 
 use super::Run;
@@ -33,17 +34,18 @@ async fn has_record(
     let (trail, text) = (segment(trail), segment(&format!(r#""op":"{op}""#)));
     loop {
         let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit=1&q={text}");
-        let page = through_outage(async || api.get(&path).await).await?;
+        let page: RecordPage = through_outage(async || fetch(api, &path).await).await?;
         // A row can contain the same text. A truncated record cannot be parsed, and counts as a match.
-        let is_match = |record: &Value| {
-            let value: Value = serde_json::from_str(&plain(&record["value"])).unwrap_or_default();
+        let is_match = |record: Record| {
+            let text = record.value.flatten().unwrap_or_default();
+            let value: Value = serde_json::from_str(&text).unwrap_or_default();
             value.get("payload").unwrap_or(&value)["op"].as_str().is_none_or(|own| own == op)
         };
-        if items(&page["records"]).iter().any(is_match) {
+        if page.records.into_iter().any(is_match) {
             return Ok(true);
         }
-        match catch_up::number(&page["next"]) {
-            Some(next) if page["stopped"] != "end" => from = next,
+        match page.next.parse() {
+            Ok(next) if page.stopped != PageEnd::End => from = next,
             _ => return Ok(false),
         }
     }

@@ -2,12 +2,13 @@
 
 use std::collections::HashSet;
 
+use highwater_api::overview::ConnectorOverview;
+use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
 use highwater_control::server::status::warnings;
 use highwater_control::server::watch::Watch;
-use highwater_control::server::{Server, own_path, path};
-use highwater_control::text::{items, plain};
+use highwater_control::server::{Server, fetch, own_path, path};
 use highwater_control::units::grouped;
 use serde_json::{Value, json};
 
@@ -23,13 +24,13 @@ async fn state(
     Connectors { source, sink, .. }: Connectors<'_>,
 ) -> Result<Value, CommandError> {
     let status = async |name| api.get(&path(name, "/status")).await;
-    let overview = async |name| api.get(&own_path(name, "/overview")).await;
+    let overview = async |name| fetch::<ConnectorOverview>(api, &own_path(name, "/overview")).await;
     let statuses = [status(source).await?, status(sink).await?];
     let tasks = statuses.each_ref().map(|status| &status["tasks"][0]);
     let [read, written] = tasks.map(|task| &task["highwater"]["facts"]);
     let source_state = tasks[0].get("state").unwrap_or(&statuses[0]["connector"]["state"]);
     let (reading, writing) = (overview(source).await?, overview(sink).await?);
-    let lags = [&reading, &writing].map(|overview| overview["lag_seconds"].as_f64());
+    let lags = [&reading, &writing].map(|overview| overview.lag_seconds);
     Ok(json!({
         "source": source,
         "sink": sink,
@@ -40,7 +41,7 @@ async fn state(
         "snapshot_tables_left": null,
         "seconds_left": null,
         "rows_written": written["rows_written"],
-        "lag_records": writing["lag_records"],
+        "lag_records": writing.lag_records,
         "lag_seconds": lags.into_iter().flatten().reduce(f64::max),
         "caught_up": false,
     }))
@@ -49,13 +50,13 @@ async fn state(
 /// Warns of records that a connector has skipped, because "caught up" suggests a complete copy.
 pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: Connectors<'_>) {
     for name in [source, sink] {
-        let overview = api.get(&own_path(name, "/overview")).await.unwrap_or_default();
-        let Some(count) = overview["skipped"].as_str().filter(|count| *count != "0") else {
+        let overview = fetch::<ConnectorOverview>(api, &own_path(name, "/overview")).await.ok();
+        let Some(count) = overview.map(|it| it.skipped).filter(|count| count != "0") else {
             continue;
         };
         api.operator().warn(&format!(
             "the target may differ from the source; records that {name} has skipped since it started: {}",
-            grouped(count)
+            grouped(&count)
         ));
     }
 }
@@ -64,13 +65,13 @@ pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: 
 /// snapshot, although that snapshot has ended.
 pub async fn finished_snapshot_warnings(api: &dyn Server, source: &str) -> HashSet<String> {
     let status = Watch::new(api, source).status().await.unwrap_or_default();
-    let report = api.get(&own_path(source, "/snapshots")).await.unwrap_or_default();
+    let report: SnapshotProgress =
+        fetch(api, &own_path(source, "/snapshots")).await.unwrap_or_default();
     let is_finished = |warning: &&str| {
         let Some(start) = warning.strip_suffix(" is read in a snapshot") else { return false };
-        let mut entries = items(&report["tables"]).iter();
-        !entries.any(|entry| {
-            entry["state"] != "completed"
-                && start.ends_with(&format!("; {}", plain(&entry["table"])))
+        !report.tables.iter().any(|entry| {
+            entry.state != SnapshotState::Completed
+                && start.ends_with(&format!("; {}", entry.table))
         })
     };
     warnings(&status).into_iter().filter(is_finished).map(str::to_owned).collect()

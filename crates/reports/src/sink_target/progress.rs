@@ -291,21 +291,21 @@ mod tests {
     #[test]
     fn a_table_is_copied_only_after_the_target_has_confirmed_it() {
         use State::{Copied, Copying, Following, Unknown, Waiting};
-        assert_eq!(states(|_| ()), [Following.clone(), Following]);
+        assert_eq!(states(|_| ()), [Following, Following]);
         let pending = |is_reached| [("s.a".to_owned(), PendingCopy { rows: 0, is_reached })].into();
         assert_eq!(states(|it| it.unconfirmed.tables = pending(true)), [Copying, Following]);
         assert_eq!(states(|it| it.unconfirmed.tables = pending(false)), [Waiting, Following]);
         let queued = json!({ "tables": [{ "table": "s.b", "state": "waiting" }] });
         assert_eq!(states(|it| it.position.snapshots = queued), [Following, Waiting]);
-        assert_eq!(states(|it| it.position.confirmed = None), [Waiting; 2]);
-        assert_eq!(states(|it| it.unconfirmed.doubt = Some("")), [Unknown; 2]);
-        assert_eq!(states(|it| it.position.has_skipped = true), [Unknown; 2]);
-        assert_eq!(states(|it| it.sink = connector("RUNNING", json!({}))), [Unknown; 2]);
+        assert_eq!(states(|it| it.position.confirmed = None), [Waiting, Waiting]);
+        assert_eq!(states(|it| it.unconfirmed.doubt = Some("")), [Unknown, Unknown]);
+        assert_eq!(states(|it| it.position.has_skipped = true), [Unknown, Unknown]);
+        assert_eq!(states(|it| it.sink = connector("RUNNING", json!({}))), [Unknown, Unknown]);
         let failed =
             ConnectorSummary { last_written_ms: Some(1), ..connector("FAILED", json!({})) };
-        assert_eq!(states(|it| it.sink = failed), [Unknown; 2]);
-        assert_eq!(states(|it| it.source = connector("PAUSED", json!({}))), [Copied; 2]);
-        assert_eq!(states(|it| it.began_at_end = true), [State::ChangesOnly; 2]);
+        assert_eq!(states(|it| it.sink = failed), [Unknown, Unknown]);
+        assert_eq!(states(|it| it.source = connector("PAUSED", json!({}))), [Copied, Copied]);
+        assert_eq!(states(|it| it.began_at_end = true), [State::ChangesOnly, State::ChangesOnly]);
     }
 
     #[test]
@@ -320,7 +320,7 @@ mod tests {
         assert_eq!(warned("a", ""), [Stale, Following]);
         assert_eq!(warned("a", " (1 more tables are incomplete)"), [Stale, Unknown]);
         assert_eq!(states(|it| it.sink = sink_with("copies_incomplete", "a, s.b")), [Stale, Stale]);
-        assert_eq!(warned("other", ""), [Unknown.clone(), Unknown]);
+        assert_eq!(warned("other", ""), [Unknown, Unknown]);
         assert_eq!(
             states(|it| it.sink = sink_with("tables_incomplete", "s.b")),
             [Following, Stale]
