@@ -209,7 +209,7 @@ impl Api {
             // The server's note covers only this request.
             true if self.has_changed.load(Ordering::Relaxed) => match is_change {
                 true => {
-                    let kept = format!("{EARLIER_CHANGES}. Its last request kept {}", error.kept);
+                    let kept = format!("{EARLIER_CHANGES}. Of its last request: {}", error.kept);
                     error.kept(kept)
                 }
                 false => error.kept(EARLIER_CHANGES),

@@ -1,6 +1,5 @@
 //! Creates a source connector, a stream of its trail and optionally a webhook.
 
-mod sharing;
 mod webhook;
 
 pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
@@ -8,15 +7,14 @@ pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
 use highwater_api::health::KafkaAddress;
 use highwater_cdc::filter::NameFilter;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
-use highwater_connector::{UrlForm, name_parts};
+use highwater_connector::UrlForm;
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::Permission;
-use highwater_control::kind::{Kinds, name_taken};
+use highwater_control::kind::Kinds;
 use highwater_control::operator::Operator;
 use highwater_control::remedy::RENAME;
-use highwater_control::selection::name_filter;
 use highwater_control::server::{Server, existing, fetch, path, stream_path, url_flag};
 use highwater_control::text::{facts, or_dash, plain, segment};
 use highwater_http_sink::AllowedUrls;
@@ -24,9 +22,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use self::webhook::{Address, Webhook};
-use crate::membership::webhook_name;
-use crate::source::plan::{Plan, SourceRequest, TABLES, TRAIL};
-use crate::source::{checked_config, lists, start_connector};
+use crate::source::plan::{Plan, SourceRequest, TRAIL};
+use crate::source::{checked_config, sharing, start_connector};
 
 /// The relation between an operation and the server's life, which its summary explains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,11 +101,11 @@ impl Capture {
     pub async fn check(self, api: &dyn Server) -> Result<CheckedCapture, CommandError> {
         let mut plan = self.plan;
         let stored = existing(api.get(&path(&plan.name, "/config")).await)?;
-        let mut config = checked_config(api, &mut plan, stored.as_ref()).await?;
         let printed = match &stored {
-            Some(stored) => share(api, &plan, stored, &mut config, self.webhook.is_some()).await?,
+            Some(stored) => sharing::share(api, &mut plan, stored, self.webhook.is_some()).await?,
             None => None,
         };
+        let config = checked_config(api, &mut plan, stored.as_ref()).await?;
         let stream = existing(api.get(&stream_path(&plan.name)).await)?;
         let stream_trail = stream.as_ref().map(|stream| &stream["response"]["source"]["trail"]);
         if let Some(warning) = stream_warning(&plan, &config, stream_trail, stored.is_none())? {
@@ -129,45 +126,6 @@ impl Capture {
             webhook,
         })
     }
-}
-
-/// Keeps the stored tables in `config` if others may read them. Returns the requested tables then.
-async fn share(
-    api: &dyn Server,
-    plan: &Plan,
-    stored: &Value,
-    config: &mut Value,
-    has_webhook: bool,
-) -> Result<Option<NameFilter>, CommandError> {
-    let (name, key) = (&plan.name, plan.key(TABLES));
-    if stored[key] == config[key] {
-        return Ok(None);
-    }
-    let overview = fetch(api, "/highwater/v1/overview/granted").await.ok();
-    let webhook = has_webhook.then(|| webhook_name(name));
-    if !sharing::has_other_readers(overview.as_ref(), name, webhook.as_deref()) {
-        return Ok(None);
-    }
-    let requested = config[key].clone();
-    sharing::keep_tables(plan, stored, config)?;
-    let [wanted, captured] =
-        [&requested, &config[key]].map(|list| list.as_str().unwrap_or_default());
-    let is_wider = !wanted.is_empty()
-        && (captured.is_empty() || !lists::difference(captured, wanted).is_empty());
-    if is_wider && has_webhook {
-        let what = format!(
-            "connector {name} has other readers, so the webhook would also get their tables"
-        );
-        return Err(name_taken(what, "omit --tables"));
-    }
-    if config[key].is_string() && stored[key] != config[key] {
-        api.operator()
-            .warn(&format!("the other readers of connector {name} also get the added tables"));
-    }
-    if is_wider {
-        api.operator().note(&format!("Connector {name} keeps its tables for its other readers, so --tables narrows only the printing."));
-    }
-    is_wider.then(|| name_filter(&json!({ TABLES: requested }), "table")).transpose()
 }
 
 /// Decides whether the stream of the pipeline's name can be used. `stream_trail` is the trail that
@@ -226,12 +184,7 @@ impl CheckedCapture {
 
     /// Returns true if the operator has asked for the table with this qualified name.
     pub fn shows(&self, table: &str) -> bool {
-        let parts = name_parts(table);
-        // Some sources put the database's name first, and their patterns leave it out.
-        let short = &parts[parts.len().saturating_sub(2)..];
-        self.printed
-            .as_ref()
-            .is_none_or(|it| it.accepts(&parts.join(".")) || it.accepts(&short.join(".")))
+        self.printed.as_ref().is_none_or(|filter| sharing::selects(filter, table))
     }
 
     /// Sends the webhook's test request without storing its sink.

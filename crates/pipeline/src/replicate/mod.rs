@@ -24,8 +24,8 @@ use serde_json::Value;
 use self::launch::Launch;
 use crate::capture::Attachment;
 use crate::membership::sink_name;
-use crate::source::checked_config;
 use crate::source::plan::{Plan, SourceRequest, TABLES, TRAIL, tables_of};
+use crate::source::{checked_config, sharing};
 use crate::waiting::goal::Goal;
 
 pub use first_copy::FirstCopy;
@@ -157,6 +157,9 @@ impl Replication {
             let what =
                 format!("connector {} already exists, and captures other tables", self.draft.name);
             return Err(name_taken(what, "omit --tables to replicate those tables"));
+        }
+        if self.draft.has_other_tables {
+            sharing::warn_other_readers(api, &self.draft.name, &self.draft.sink).await;
         }
         let examined = self.target.examine(api, &mut self.draft).await;
         // One run reports the obstacles in both databases.

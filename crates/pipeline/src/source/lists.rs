@@ -1,35 +1,24 @@
 //! Combines a request's include and exclude lists with those of an existing connector. No I/O.
 
-use highwater_control::error::{CommandError, Exit};
+use highwater_connector::patterns;
 use highwater_control::text::safe;
 
 use super::plan::tables_of;
 
-/// Splits a list of regular expressions at the commas that are not escaped.
-pub(crate) fn patterns(list: &str) -> Vec<&str> {
-    let mut is_escaped = false;
-    let is_separator = |letter: char| {
-        let separates = letter == ',' && !is_escaped;
-        is_escaped = letter == '\\' && !is_escaped;
-        separates
-    };
-    list.split(is_separator).map(str::trim).filter(|pattern| !pattern.is_empty()).collect()
-}
-
 /// Returns the patterns of `list` that `other` lacks.
-pub(crate) fn difference<'a>(list: &'a str, other: &str) -> Vec<&'a str> {
+pub(crate) fn difference(list: &str, other: &str) -> Vec<String> {
     let known = patterns(other);
     patterns(list).into_iter().filter(|pattern| !known.contains(pattern)).collect()
 }
 
 /// Appends the patterns that `stored` lacks. Its own text stays, so that a repeated command restarts nothing.
 pub(crate) fn union(stored: &str, requested: &str) -> String {
-    let own = Some(stored).filter(|list| !list.trim().is_empty());
+    let own = Some(stored.to_owned()).filter(|list| !list.trim().is_empty());
     own.into_iter().chain(difference(requested, stored)).collect::<Vec<_>>().join(",")
 }
 
 /// Formats patterns as the names that flags take.
-pub(crate) fn names(patterns: &[&str]) -> String {
+pub(crate) fn names(patterns: &[String]) -> String {
     safe(patterns.iter().map(|pattern| tables_of(pattern)).collect::<Vec<_>>().join(", "))
 }
 
@@ -50,24 +39,16 @@ impl Revealed {
     }
 }
 
-/// Removes the revealed entries from a list of excluded columns. Fails if one is not in the list.
-pub(super) fn without(list: &str, revealed: &[Revealed]) -> Result<String, CommandError> {
+/// Removes the revealed entries from a list of excluded columns.
+pub(super) fn without(list: &str, revealed: &[Revealed]) -> String {
     let mut entries = patterns(list);
-    let is_unknown = |column: &&Revealed| !entries.iter().any(|entry| column.is_entry(entry));
-    if let Some(column) = revealed.iter().find(is_unknown) {
-        let what = format!("{} is not among the excluded columns", safe(&column.name));
-        let remedy = match entries.is_empty() {
-            true => "omit --reveal-columns".to_owned(),
-            false => format!("omit --reveal-columns, or give it one of these: {}", names(&entries)),
-        };
-        return Err(CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", what).remedy(remedy));
-    }
     entries.retain(|entry| !revealed.iter().any(|column| column.is_entry(entry)));
-    Ok(entries.join(","))
+    entries.join(",")
 }
 
 #[cfg(test)]
 mod tests {
+    use highwater_control::error::CommandError;
     use serde_json::json;
 
     use super::*;
@@ -87,8 +68,8 @@ mod tests {
         for (flags, expected) in [
             (&[][..], "public.t.card, *.pin"),
             (&["--exclude-columns", "t.name,pin"], "public.t.card, *.pin, public.t.name"),
-            (&["--set", "column.exclude.list=s.t.a"], "public.t.card, *.pin, s.t.a"),
-            (&["--set", "column.exclude.list="], "public.t.card, *.pin"),
+            (&["--set", "column.exclude.list=s.t.a"], "s.t.a"),
+            (&["--set", "column.exclude.list="], ""),
             (&["--reveal-columns", "t.card"], "*.pin"),
             (&["--reveal-columns", "public.t.CARD,*.pin"], ""),
             (
@@ -99,15 +80,15 @@ mod tests {
             assert_eq!(excluded(flags).unwrap(), expected, "{flags:?}");
         }
         for name in ["t.pin", "card", "*", "t.crad"] {
-            assert_eq!(excluded(&["--reveal-columns", name]).unwrap_err().code, "CONFIG_INVALID");
+            assert_eq!(excluded(&["--reveal-columns", name]).unwrap(), "public.t.card, *.pin");
         }
         let both = excluded(&["--reveal-columns", "pin", "--exclude-columns", "pin"]);
         assert_eq!(both.unwrap_err().code, "USAGE");
     }
 
     #[test]
-    fn an_escaped_comma_is_part_of_its_pattern() {
-        assert_eq!(patterns(r"a\,b, c\\,d,"), [r"a\,b", r"c\\", "d"]);
+    fn a_union_keeps_the_stored_text_and_whole_patterns() {
+        assert_eq!(union("c{1,2}", "c{1,3}"), "c{1,2},c{1,3}");
         assert_eq!(union("a, b", "b"), "a, b");
     }
 }

@@ -1,11 +1,12 @@
 //! Checks and starts the source connector of a pipeline.
 //!
 //! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
-//! `lists` keeps what an earlier run has selected or hidden.
+//! `lists` keeps what an earlier run has hidden, and `sharing` what other readers need.
 
 mod findings;
 pub(crate) mod lists;
 pub(crate) mod plan;
+pub(crate) mod sharing;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -21,7 +22,7 @@ use highwater_control::server::configs::{self, changed_keys};
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::status::{doing, failure, warnings};
 use highwater_control::server::watch::{Watch, resume};
-use highwater_control::text::plain;
+use highwater_control::text::{plain, safe};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -93,8 +94,13 @@ fn report_exclusions(operator: &dyn Operator, plan: &Plan, stored: &Value, confi
             plan.name
         ));
     }
+    // This is no error, because an interrupted command must be repeatable.
+    for column in plan.revealed.iter().filter(|it| !revealed.iter().any(|entry| it.is_entry(entry)))
+    {
+        operator.warn(&format!("{} is not an entry of the excluded columns", safe(&column.name)));
+    }
     let kept = lists::difference(after, exclusions(&plan.given));
-    if plan.given.contains_key(EXCLUDED_COLUMNS) && !kept.is_empty() {
+    if (plan.excludes_columns || !plan.revealed.is_empty()) && !kept.is_empty() {
         operator.note(&format!(
             "Still excluded: {}. To capture one again, add --reveal-columns NAME.",
             lists::names(&kept)

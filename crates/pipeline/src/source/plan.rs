@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{UrlForm, UrlSettings, wildcard_pattern};
+use highwater_connector::{UrlForm, UrlSettings, patterns, wildcard_pattern};
 use highwater_control::endpoint::{Endpoint, invalid_url};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Kinds;
@@ -52,7 +52,7 @@ pub(crate) struct Plan {
     pub(crate) given: Map<String, Value>,
     /// Whether `--exclude-columns` is given.
     pub(crate) excludes_columns: bool,
-    revealed: Vec<Revealed>,
+    pub(super) revealed: Vec<Revealed>,
     /// Default connector settings, used only when the connector is new.
     defaults: BTreeMap<String, String>,
     /// Whether the arguments select tables or databases. If so, that selection replaces the
@@ -166,7 +166,7 @@ impl Plan {
     }
 
     /// Returns the patterns of `--exclude-columns` that the `stored` configuration lacks.
-    pub(super) fn new_exclusions(&self, stored: Option<&Value>) -> Vec<&str> {
+    pub(super) fn new_exclusions(&self, stored: Option<&Value>) -> Vec<String> {
         let requested = if self.excludes_columns { exclusions(&self.given) } else { "" };
         lists::difference(requested, stored.and_then(Value::as_object).map_or("", exclusions))
     }
@@ -224,9 +224,14 @@ impl Plan {
             key == database && stored.is_some() && !self.has_selection
                 || key == tables_key && has_plain_tables && self.plain_tables.is_some()
         };
-        let mut hidden = lists::union(exclusions(&config), exclusions(&self.given));
+        // Unlike --exclude-columns, --set states the whole list.
+        let is_replaced = !self.excludes_columns && self.given.contains_key(EXCLUDED_COLUMNS);
+        let mut hidden = match is_replaced {
+            true => exclusions(&self.given).to_owned(),
+            false => lists::union(exclusions(&config), exclusions(&self.given)),
+        };
         if !self.revealed.is_empty() {
-            hidden = lists::without(&hidden, &self.revealed)?;
+            hidden = lists::without(&hidden, &self.revealed);
         }
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
         // Replacing the list would send out the columns that an earlier run has hidden.
@@ -271,7 +276,7 @@ fn revealed_columns(
     given: &Map<String, Value>,
     table_pattern: impl Fn(&str) -> String,
 ) -> Result<Vec<Revealed>, CommandError> {
-    let excluded = lists::patterns(exclusions(given));
+    let excluded = patterns(exclusions(given));
     let parse = |name: &String| {
         let pattern = column_list("--reveal-columns", std::slice::from_ref(name), &table_pattern)?;
         let column = Revealed { name: name.trim().to_owned(), pattern };

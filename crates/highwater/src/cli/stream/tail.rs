@@ -42,6 +42,7 @@ impl Part<'_> {
     fn has(self, record: &RawValue) -> bool {
         #[derive(serde::Deserialize)]
         struct OfTable {
+            #[serde(rename = "qual_table")]
             table: String,
         }
         self.shows_table.is_none_or(|shows| {
@@ -341,7 +342,7 @@ mod tests {
             api,
             path,
             begin,
-            shard: None,
+            part: Part { shard: None, shows_table: None },
             left: None,
             checkpoint: None,
             lines: None,

@@ -13,6 +13,7 @@ use tracing_subscriber::filter::Targets;
 const CRATES: &[&str] = &[
     "highwater",
     "highwater_access",
+    "highwater_api",
     "highwater_broker",
     "highwater_cdc",
     "highwater_client",

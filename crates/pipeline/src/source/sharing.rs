@@ -1,0 +1,159 @@
+//! Keeps a command from silently taking tables away from the other readers of its source.
+
+use highwater_api::overview::{ServerOverview, StepKind};
+use highwater_cdc::filter::NameFilter;
+use highwater_connector::{name_parts, name_pattern, patterns};
+use highwater_control::error::CommandError;
+use highwater_control::kind::name_taken;
+use highwater_control::server::tables::described_tables;
+use highwater_control::server::{Server, fetch};
+use serde_json::{Value, json};
+
+use crate::membership::webhook_name;
+use crate::source::lists;
+use crate::source::plan::{Plan, TABLES, tables_of};
+
+/// Returns true unless the overview shows that only the command's own `stream` and `sink` read the
+/// source connector `name`.
+async fn has_other_readers(
+    api: &dyn Server,
+    name: &str,
+    stream: Option<&str>,
+    sink: Option<&str>,
+) -> bool {
+    let overview = fetch::<ServerOverview>(api, "/highwater/v1/overview/granted").await;
+    let Some(overview) = overview.ok().filter(|it| it.pipelines_complete) else { return true };
+    let own = overview.pipelines.iter().find(|it| it.sources.iter().any(|step| step.name == name));
+    own.is_none_or(|pipeline| {
+        pipeline.readers.iter().any(|reader| match reader.kind {
+            StepKind::Stream => Some(&*reader.name) != stream,
+            StepKind::Sink => Some(&*reader.name) != sink,
+            _ => true,
+        })
+    })
+}
+
+/// Warns if the new tables of a replication also apply to other readers.
+pub(crate) async fn warn_other_readers(api: &dyn Server, source: &str, sink: &str) {
+    if has_other_readers(api, source, None, Some(sink)).await {
+        api.operator().warn(&format!(
+            "the new list of tables also applies to the other readers of connector {source}, and \
+             their copies of a removed table are no longer updated"
+        ));
+    }
+}
+
+/// Makes a capture keep the `stored` tables if others may read them. Returns the requested tables
+/// if the source then has more.
+pub(crate) async fn share(
+    api: &dyn Server,
+    plan: &mut Plan,
+    stored: &Value,
+    has_webhook: bool,
+) -> Result<Option<NameFilter>, CommandError> {
+    let (name, key) = (plan.name.clone(), plan.key(TABLES));
+    let requested = json!(plan.config(Some(stored))?);
+    let webhook = has_webhook.then(|| webhook_name(&name));
+    if list(&requested, key).is_empty()
+        || stored[key] == requested[key]
+        || !has_other_readers(api, &name, Some(&name), webhook.as_deref()).await
+    {
+        return Ok(None);
+    }
+    keep_tables(plan, stored, &requested)?;
+    let config = json!(plan.config(Some(stored))?);
+    let is_wider = list(&config, key).is_empty()
+        || !lists::difference(list(&config, key), list(&requested, key)).is_empty();
+    if is_wider && has_webhook {
+        let what = format!(
+            "connector {name} has other readers, so the webhook would also get their tables"
+        );
+        return Err(name_taken(what, "omit --tables"));
+    }
+    let printed = filter_of(list(&requested, key))?;
+    if stored[key] != config[key] {
+        api.operator()
+            .warn(&format!("the other readers of connector {name} also get the added tables"));
+    } else if described_tables(api, &name)
+        .await
+        .is_ok_and(|all| !all.iter().any(|it| selects(&printed, it)))
+    {
+        api.operator()
+            .warn(&format!("--tables matches no table that connector {name} has read so far"));
+    }
+    if is_wider {
+        api.operator().note(&format!("Connector {name} keeps its tables for its other readers, so --tables narrows only the printing."));
+    }
+    Ok(is_wider.then_some(printed))
+}
+
+/// Returns true if a list of tables has the table with this qualified name.
+pub(crate) fn selects(filter: &NameFilter, table: &str) -> bool {
+    let parts = name_parts(table);
+    // Some sources put the database's name first, and their patterns leave it out.
+    let short = &parts[parts.len().saturating_sub(2)..];
+    filter.accepts(&parts.join(".")) || filter.accepts(&short.join("."))
+}
+
+fn list<'a>(config: &'a Value, key: &str) -> &'a str {
+    config[key].as_str().unwrap_or_default()
+}
+
+fn filter_of(tables: &str) -> Result<NameFilter, CommandError> {
+    NameFilter::new(&patterns(tables), &[], false).map_err(|error| {
+        CommandError::usage(format!("a table list has an invalid regular expression: {error}"))
+    })
+}
+
+/// Makes the plan select the `stored` tables, and the `requested` ones that they lack.
+fn keep_tables(plan: &mut Plan, stored: &Value, requested: &Value) -> Result<(), CommandError> {
+    let (tables_key, databases_key) = (plan.key(TABLES), plan.form.database_key());
+    let databases = lists::union(list(stored, databases_key), list(requested, databases_key));
+    let tables = list(stored, tables_key);
+    if matches!(tables, "" | ".*") {
+        // Such a connector would capture a further database whole.
+        if databases != list(stored, databases_key) {
+            let what =
+                format!("connector {} has other readers, and captures other databases", plan.name);
+            return Err(name_taken(what, "name only tables of its databases"));
+        }
+        plan.given.shift_remove(tables_key);
+    } else {
+        // A needless entry would restart the source.
+        let captured = filter_of(tables)?;
+        let mut added = patterns(list(requested, tables_key));
+        added.retain(|pattern| {
+            let table = tables_of(pattern);
+            name_pattern(&table) != *pattern || !captured.accepts(&table)
+        });
+        plan.given.insert(tables_key.to_owned(), lists::union(tables, &added.join(",")).into());
+    }
+    plan.given.entry(databases_key).and_modify(|list| *list = databases.into());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::tests::plan;
+
+    /// Returns the lists of databases and tables after a second command with `--tables`.
+    fn kept(first: &[&str], tables: &str) -> Result<Value, CommandError> {
+        let url = "mysql://u@h/shop";
+        let stored = json!(plan(&[&[url], first].concat())?.config(None)?);
+        let mut second = plan(&[url, "--tables", tables])?;
+        let requested = json!(second.config(Some(&stored))?);
+        keep_tables(&mut second, &stored, &requested)?;
+        let config = json!(second.config(Some(&stored))?);
+        Ok(json!([config["database.include.list"], config[TABLES]]))
+    }
+
+    #[test]
+    fn a_shared_source_loses_no_table_and_gains_only_the_named_ones() {
+        assert_eq!(kept(&[], "a").unwrap(), json!(["shop", null]));
+        assert_eq!(kept(&["--tables", "a,x.b"], "a").unwrap(), json!(["shop,x", r"shop\.a,x\.b"]));
+        assert_eq!(kept(&["--tables", "a"], "b").unwrap(), json!(["shop", r"shop\.a,shop\.b"]));
+        assert_eq!(kept(&["--tables", "a*"], "ab").unwrap(), json!(["shop", r"shop\.a.*"]));
+        assert_eq!(kept(&[], "x.b").unwrap_err().code, "CONNECTOR_EXISTS");
+    }
+}
