@@ -178,6 +178,8 @@ async fn a_transformed_snapshot_arrives_exactly_once_across_kills() {
     let keys = json!({
         "debezium.defaults": "true", "snapshot.fetch.size": "10", "key.converter": "StringConverter",
         "value.converter": "StringConverter", "transforms": "unwrap",
+        // On a slow machine, half of the default timeout can pass within one chunk, and split it.
+        "producer.override.transaction.timeout.ms": "600000",
         "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState",
     });
     let (first, topic) = (server(&dir, EXACTLY_ONCE), format!("{name}.public.t"));
