@@ -49,7 +49,9 @@ fn failure(text: &str, arguments: &[String]) -> CommandError {
         .filter(|line| !line.is_empty() && !line.starts_with("For more information"))
         .filter(|line| !is_misleading(line, what))
         .collect();
-    let is_command = |word: &&str| word.chars().all(|it| it.is_ascii_lowercase());
+    let is_command = |word: &&str| {
+        !word.starts_with('-') && word.chars().all(|it| it.is_ascii_lowercase() || it == '-')
+    };
     let command: Vec<&str> = usage.split_whitespace().take_while(is_command).collect();
     CommandError::usage(joined(&what)).remedy(format!("{} --help", command.join(" ")))
 }

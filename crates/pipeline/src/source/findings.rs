@@ -45,7 +45,9 @@ impl Review {
         let tables_key = plan.key(TABLES);
         if stored.is_some_and(|stored| stored[tables_key] != config[tables_key]) {
             let is_of_tables = |it: &&mut Value| {
+                // An earlier exclusion may belong to a removed table or a renamed column.
                 it["severity"] != "note"
+                    && is_about(it, EXCLUDED_COLUMNS) != Some(true)
                     && cause_of(plan.form.kind(), it) == Some(FindingCause::TableUnusable)
             };
             findings.iter_mut().filter(is_of_tables).for_each(|it| it["severity"] = "error".into());
@@ -140,6 +142,18 @@ mod tests {
         let mut findings = [finding];
         reject_unmatched_columns(&mut findings, "t.email,t.crad");
         findings[0]["severity"] == "error"
+    }
+
+    #[test]
+    fn an_unmatched_earlier_exclusion_does_not_block_other_tables() {
+        let plan = plan(&["postgres://u@h/d", "--tables", "a"]).unwrap();
+        for (keys, expected) in [(json!([EXCLUDED_COLUMNS]), "warning"), (json!([]), "error")] {
+            let finding =
+                json!({ "severity": "warning", "code": "PG_TABLE_MISSING", "keys": keys });
+            let review =
+                Review::of(&plan, &json!({ TABLES: "a" }), Some(&json!({})), vec![finding]);
+            assert_eq!(review.unwrap().findings[0]["severity"], expected);
+        }
     }
 
     #[test]

@@ -73,13 +73,15 @@ pub(crate) async fn share(
     let printed = filter_of(list(&requested, key))?;
     if stored[key] != config[key] {
         api.operator()
-            .warn(&format!("the other readers of connector {name} also get the added tables"));
-    } else if described_tables(api, &name)
-        .await
-        .is_ok_and(|all| !all.iter().any(|it| selects(&printed, it)))
-    {
-        api.operator()
-            .warn(&format!("--tables matches no table that connector {name} has read so far"));
+            .warn(&format!("the other readers of connector {name} will also get any added table"));
+    } else if let Ok(all) = described_tables(api, &name).await {
+        for pattern in patterns(list(&requested, key)) {
+            let filter = filter_of(&pattern)?;
+            if !all.iter().any(|table| selects(&filter, table)) {
+                let table = lists::names(&[pattern]);
+                api.operator().warn(&format!("connector {name} has read no table {table} so far"));
+            }
+        }
     }
     if is_wider {
         api.operator().note(&format!("Connector {name} keeps its tables for its other readers, so --tables narrows only the printing."));

@@ -47,9 +47,15 @@ impl TargetKind for JsonKind {
         Some(Arc::new(JsonSink::new(host.allowed_paths.clone())))
     }
 
-    fn target(&self, url: &str, _: &dyn Operator) -> Result<Box<dyn Target>> {
+    fn target(&self, url: &str, operator: &dyn Operator) -> Result<Box<dyn Target>> {
+        let given = url.strip_prefix(self.scheme()).unwrap_or(url);
+        // A request must not learn which folders the server has.
+        if given.is_empty() || operator.is_local() && !Path::new(given).is_dir() {
+            let error = CommandError::usage(format!("{given:?} is not a folder"));
+            return Err(error.remedy("create the folder, and write the target as json:FOLDER"));
+        }
         // The server has another working folder than the command.
-        let folder = std::path::absolute(url.strip_prefix(self.scheme()).unwrap_or(url))?;
+        let folder = std::path::absolute(given)?;
         let url = format!("{}{}", self.scheme(), folder.display());
         let location = Location::new(url, CLASS, CommittedFile(folder.join(FILE_NAME)))
             .with_setting(FOLDER, folder.display())
