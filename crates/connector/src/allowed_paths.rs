@@ -26,7 +26,10 @@ impl AllowedPaths {
     /// Returns `PermissionDenied`, naming the setting, for a path outside those directories, or the
     /// operating system's error.
     pub fn resolve(&self, path: &Path) -> Result<PathBuf> {
-        self.resolve_if(path, |place, folder| place.starts_with(folder) && place != folder)
+        // An entry can also be a single file.
+        self.resolve_if(path, |place, entry| {
+            place.starts_with(entry) && (place != entry || entry.is_file())
+        })
     }
 
     /// Resolves a directory, which may also be one of the allowed directories itself.

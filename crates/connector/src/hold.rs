@@ -36,6 +36,28 @@ impl Hold {
     }
 }
 
+/// Something that a connector needs in its source database, such as a slot or a publication.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct SourceObject {
+    /// Its kind and name, for messages. Two connectors of one database share an object if this text
+    /// is equal.
+    pub label: String,
+    /// The statement that removes it.
+    pub sql: String,
+    /// Whether [`SourceConnector::release`](crate::SourceConnector::release) frees it.
+    pub is_position: bool,
+    /// Whether the settings show that somebody else created it.
+    pub is_adopted: bool,
+}
+
+impl SourceObject {
+    /// Describes an object that is no position, and that the connector may have created.
+    pub const fn new(label: String, sql: String) -> Self {
+        Self { label, sql, is_position: false, is_adopted: false }
+    }
+}
+
 /// A resource that only one connector may use at a time, such as a replication slot or an output
 /// file.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -75,7 +75,7 @@ pub use highwater_data::{
     text,
 };
 pub use highwater_protocol::TopicPartition;
-pub use hold::{Claim, Fact, Hold};
+pub use hold::{Claim, Fact, Hold, SourceObject};
 pub use hw::{HW_HEADER, Hw, HwError, RecordId};
 pub use identity::{
     Bounds, Cascade, CascadeColumn, HiddenColumn, KeyAction, Limit, NO_CASCADE_HEADER, Parent,

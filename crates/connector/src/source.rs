@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Finding, Generation, Hold, Hw, MovePlan,
-    MoveTarget, OperatorAction, Outcome, Position, Problem, SideTopics, SourceItem, SourceOffset,
-    SourcePartition, StaleTable, TableDescription, UrlForm, ValueFormat,
+    MoveTarget, OperatorAction, Outcome, Position, Problem, SideTopics, SourceItem, SourceObject,
+    SourceOffset, SourcePartition, StaleTable, TableDescription, UrlForm, ValueFormat,
 };
 
 /// The topics that a source writes its records to.
@@ -517,6 +517,22 @@ pub trait SourceConnector: Send + Sync {
         _offset: Option<&SourceOffset>,
     ) -> Result<Option<String>, ConnectorError> {
         Ok(None)
+    }
+
+    /// Lists the objects that the connector needs in the source database. The default is none.
+    fn objects(&self, _config: &Config) -> Vec<SourceObject> {
+        Vec::new()
+    }
+
+    /// Drops those of [`Self::objects`] that are no position, when a pipeline is deleted.
+    ///
+    /// It must drop an object only if the database records it as created by this connector, and
+    /// shows no other user. Returns the objects that remain.
+    ///
+    /// # Errors
+    /// If the source cannot be queried, or rejects the statement.
+    async fn drop_objects(&self, _config: &Config) -> Result<Vec<SourceObject>, ConnectorError> {
+        Ok(Vec::new())
     }
 
     /// Returns whether this configuration supports exactly-once delivery. If not (the default), the

@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ExactlyOnce, Finding, Hold, MovePlan, MoveTarget,
     OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm, SideTopics,
-    SourceConnector, SourceOffset, SourcePartition, SourceTask, Topics,
+    SourceConnector, SourceObject, SourceOffset, SourcePartition, SourceTask, Topics,
 };
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, ownership};
 use crate::monitor::{doctor, old_values};
 use crate::offset::StoredOffset;
 use crate::offset::debezium::is_debeziums;
@@ -207,6 +207,16 @@ impl SourceConnector for PostgresConnector {
         startup::drop_slot(&catalog, &settings.slot).await?;
         let (place, publication) = (settings.place(), &settings.publication);
         Ok(Some(format!("{place} was dropped; publication {publication} was kept")))
+    }
+
+    fn objects(&self, config: &Config) -> Vec<SourceObject> {
+        Settings::new(config).map(|settings| ownership::objects(&settings)).unwrap_or_default()
+    }
+
+    async fn drop_objects(&self, config: &Config) -> Result<Vec<SourceObject>, ConnectorError> {
+        let settings = Settings::new(config)?;
+        let catalog = Catalog::connect(&settings.login).await?;
+        Ok(Vec::from_iter(catalog.drop_own_publication(&settings).await?))
     }
 
     /// Reports that exactly-once delivery is supported.

@@ -3,6 +3,7 @@
 //! The results are returned as the types that the `inventory` and `preflight` modules define.
 
 pub(crate) mod inventory;
+pub(crate) mod ownership;
 pub(crate) mod relation;
 pub(crate) mod rows;
 pub(crate) mod server;

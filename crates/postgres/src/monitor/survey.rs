@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 use highwater_connector::ConnectorError;
 use highwater_connector::remedy::RESTART;
 
-use crate::catalog::Catalog;
 use crate::catalog::server::QueryPoint;
+use crate::catalog::{Catalog, ownership};
 use crate::error::code;
 use crate::inventory::{Inventory, Table};
 use crate::preflight::plan::{self, Plan};
@@ -25,10 +25,14 @@ pub(crate) async fn publish(
     plan: &Plan,
     inventory: &Inventory,
 ) -> Result<(), ConnectorError> {
+    let creates = matches!(plan, Plan::Create(_) | Plan::CreateForAll);
+    let mut claim = creates.then(|| ownership::claim_statement(settings));
     for statement in plan.statements(settings, inventory) {
         tracing::info!(statement, "changing the publication");
         let doing = format!("changing publication {}", settings.publication);
-        catalog.statement(&doing, &statement).await.map_err(|mut error| {
+        // One transaction, so that no crash leaves the publication without its record.
+        let claim = claim.take().map(|sql| format!("; {sql}")).unwrap_or_default();
+        catalog.statement(&doing, &format!("{statement}{claim}")).await.map_err(|mut error| {
             if error.code == code::PRIVILEGE {
                 let role = match plan {
                     Plan::CreateForAll => "a superuser",
