@@ -91,6 +91,20 @@ impl Endpoint {
         Ok(endpoint)
     }
 
+    /// Returns one database of a source connector. `url` is the endpoint of the URL from which the
+    /// settings come, if any, because no setting keeps its choice of schemas.
+    pub fn of_source(
+        engine: Engine,
+        settings: &BTreeMap<String, String>,
+        database: &str,
+        url: Option<&Self>,
+    ) -> Result<Self, CommandError> {
+        let mut settings = source_settings(engine, settings, database);
+        settings.schemas = url.and_then(|url| url.settings.schemas.clone());
+        let address = Address::of(&settings).map_err(unusable_login)?;
+        Ok(Self { role: "source", engine, address, settings })
+    }
+
     /// Reports a warning for each connection setting or file that was ignored when the database URL
     /// was parsed.
     pub fn report_warnings(&self, operator: &dyn Operator) {
@@ -298,6 +312,14 @@ pub fn source_address(
     settings: &BTreeMap<String, String>,
     database: &str,
 ) -> Result<Address, CommandError> {
+    Address::of(&source_settings(engine, settings, database)).map_err(unusable_login)
+}
+
+fn source_settings(
+    engine: Engine,
+    settings: &BTreeMap<String, String>,
+    database: &str,
+) -> ConnectionSettings {
     let mut keys = settings.clone();
     for (alias, key) in DRIVER_KEYS {
         let value = settings.get(alias).filter(|value| !value.is_empty());
@@ -306,15 +328,14 @@ pub fn source_address(
     if let Some(host) = keys.get_mut("database.hostname").filter(|_| engine == Engine::MySql) {
         *host = host.trim_matches(['[', ']']).to_owned();
     }
-    let settings = ConnectionSettings {
+    ConnectionSettings {
         engine,
         keys,
         database: database.to_owned(),
         schemas: None,
         suggests_pooler: false,
         warnings: Vec::new(),
-    };
-    Address::of(&settings).map_err(unusable_login)
+    }
 }
 
 #[cfg(test)]

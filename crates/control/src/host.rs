@@ -47,9 +47,14 @@ impl Host {
         Self { allowed_paths, check_url, cache: None, log }
     }
 
+    /// Returns clients of the server's log.
+    pub fn cluster(&self) -> Cluster {
+        Cluster::new(&self.log)
+    }
+
     /// Returns the id of the server's log, which tells its sinks from those of other servers.
     pub async fn cluster_id(&self) -> Result<String, String> {
-        let id = Cluster::new(&self.log).admin.cluster_id().await;
+        let id = self.cluster().admin.cluster_id().await;
         id.map_err(|error| format!("the cluster's id cannot be read: {error}"))
     }
 }

@@ -127,7 +127,8 @@ fn check_files(
         }
     }
     files.into_iter().try_for_each(|file| {
-        allowed.resolve(Path::new(file)).map(drop).map_err(|error| {
+        // A socket is named by its folder, which may be an allowed one itself.
+        allowed.resolve_folder(Path::new(file)).map(drop).map_err(|error| {
             CommandError::unchanged(Exit::Refused, "FILE_NOT_ALLOWED", error.to_string()).remedy(format!(
                 "use a file or socket below a folder of {ALLOWED_PATHS}, or add its folder to that \
                  setting and restart the server"

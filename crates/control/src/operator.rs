@@ -106,6 +106,11 @@ pub trait Operator {
         Err(std::io::ErrorKind::Unsupported.into())
     }
 
+    /// Asks a question that has the answers yes and no. Returns `None` if there is no terminal.
+    fn confirm(&self, _question: &str) -> Result<Option<bool>, CommandError> {
+        Ok(None)
+    }
+
     /// Opens a display of progress.
     fn progress(&self) -> Box<dyn Progress + '_> {
         Box::new(())

@@ -58,6 +58,7 @@ mod tests;
 pub use config::{Limits, ModesOf, OldValuesOf, StreamsConfig, WriterOf};
 pub use counters::describe_metrics;
 pub use error::StreamsError;
+pub use resource::complete_definition;
 pub use retention::Retention;
 pub use session::refusal::CloseOnRefusal;
 pub use streams::Streams;

@@ -46,6 +46,12 @@ pub enum SchemaLevel {
 }
 
 impl SchemaLevel {
+    /// Returns the level with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        let all = [Self::None, Self::Tables, Self::Full];
+        all.into_iter().find(|level| level.name().eq_ignore_ascii_case(name.trim()))
+    }
+
     /// Returns the level's name in `--schema`.
     pub const fn name(self) -> &'static str {
         match self {

@@ -10,11 +10,13 @@ mod draft;
 mod form;
 mod location;
 mod registry;
+mod stored;
 mod target;
 mod verifier;
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, SinkConnector};
 
 use crate::error::CommandError;
@@ -31,10 +33,12 @@ pub use highwater_api::pipelines::DestinationRequest;
 pub use highwater_api::target::Place;
 pub use location::Location;
 pub use registry::Kinds;
+pub use stored::SinkUrl;
 pub use target::{SinkMatch, Target};
 pub use verifier::{Comparison, INCOMPLETE, SourceTables, Verifier, VerifyOptions, recheck_for};
 
-/// A kind of destination. No method contacts it.
+/// A kind of destination. Only [`Self::forget`] contacts it.
+#[async_trait(?Send)]
 pub trait TargetKind: Send + Sync {
     /// Returns the `kind` that the REST API reports for its sinks.
     fn name(&self) -> &'static str;
@@ -66,6 +70,18 @@ pub trait TargetKind: Send + Sync {
 
     /// Describes a stored sink's target, given its masked settings.
     fn place(&self, shown: &Settings) -> Place;
+
+    /// Returns the URL of a stored sink, given its masked settings. Without one, an exported
+    /// pipeline file lists all of the sink's settings.
+    fn url_of(&self, _shown: &Settings) -> Option<SinkUrl> {
+        None
+    }
+
+    /// Removes the bookkeeping of a stopped sink from its target, and keeps the copied data. Returns
+    /// false if that is left to a reset of the sink's offsets, which is the default.
+    async fn forget(&self, _sink: &str, _resolved: &Settings) -> Result<bool, CommandError> {
+        Ok(false)
+    }
 
     /// Returns the name in the target of a source table that is read from `topic`, if it is known.
     fn copy_name(&self, _naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {

@@ -57,6 +57,14 @@ impl Kinds {
         )
     }
 
+    /// Returns the source that has this class name, in any of its spellings.
+    pub fn source_of_class(&self, class: &str) -> Option<&dyn SourceConnector> {
+        let has_class = |source: &&Arc<dyn SourceConnector>| {
+            source.classes().iter().any(|own| own.eq_ignore_ascii_case(class.trim()))
+        };
+        self.sources.iter().find(has_class).map(|source| &**source)
+    }
+
     /// Returns the SQL dialect of the source with this canonical class name, if it can be queried.
     pub fn engine_of_class(&self, class: &str) -> Option<Engine> {
         let form =

@@ -5,7 +5,7 @@ use std::path::{Component, PathBuf};
 
 use highwater_connector::AllowedPaths;
 use highwater_connector::files::expand_home;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use super::name::{TableName, escape};
 use super::target::{
@@ -16,6 +16,8 @@ use super::target::{
 use crate::storage::{Location, base_url};
 
 const FORMS: &str = "an Iceberg target must be iceberg:FOLDER, iceberg:s3://BUCKET/PREFIX or iceberg:https://CATALOG";
+/// The characters that a parameter's value cannot contain as they are.
+const RESERVED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b' ').add(b'#');
 /// Query parameters and their settings.
 const S3_PARAMETERS: &[(&str, &str)] =
     &[("endpoint", ENDPOINT), ("region", REGION), ("metadata-endpoint", METADATA_ENDPOINT)];
@@ -83,6 +85,27 @@ impl TargetUrl {
             target.urls.push(amazon_endpoint(target.get(REGION).unwrap_or(DEFAULT_REGION)));
         }
         Ok(target)
+    }
+
+    /// Returns the URL that stands for a sink's settings, and the settings that it covers.
+    pub(crate) fn of_settings(
+        settings: &BTreeMap<String, String>,
+    ) -> Option<(String, Vec<&'static str>)> {
+        let (place, parameters) = match settings.get(CATALOG_URI) {
+            Some(_) => (CATALOG_URI, [REST_PARAMETERS, S3_PARAMETERS].concat()),
+            None => (WAREHOUSE, S3_PARAMETERS.to_vec()),
+        };
+        let (mut url, mut keys) = (format!("iceberg:{}", settings.get(place)?), vec![place]);
+        for (name, key) in parameters {
+            let Some(value) = settings.get(key) else { continue };
+            let separator = if keys.len() == 1 { '?' } else { '&' };
+            url += &format!("{separator}{name}={}", utf8_percent_encode(value, RESERVED));
+            keys.push(key);
+        }
+        let parsed = Self::parse(&url).ok()?.settings;
+        let is_exact = parsed.len() == keys.len()
+            && parsed.iter().all(|(key, value)| settings.get(key) == Some(value));
+        (is_exact && !url.contains("${")).then_some((url, keys))
     }
 
     /// Returns the folder that readers open, or `None` if a REST catalog chooses it.

@@ -15,8 +15,8 @@ use highwater_connector::{SinkConnector, name_parts};
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
 use highwater_control::kind::{
-    Field, Form, Naming, Place, Settings, Target, TargetKind, Verifier, VerifyOptions, dotted,
-    literal_setting, origin, setting,
+    Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind, Verifier, VerifyOptions,
+    dotted, literal_setting, origin, setting,
 };
 use highwater_control::operator::Operator;
 use tokio::runtime::Handle;
@@ -24,7 +24,7 @@ use tokio::runtime::Handle;
 use self::lake::{CATALOG_URI, LakeTarget, NAMESPACE, SCHEME, WAREHOUSE};
 use self::replication::IcebergTarget;
 use self::verifier::LakeVerifier;
-use crate::{Allowed, IcebergSink};
+use crate::{Allowed, IcebergSink, TargetUrl};
 
 const CLASS: &str = "io.highwater.iceberg.IcebergSinkConnector";
 const SOURCE_SCHEMA: &str = "${source.schema}";
@@ -105,6 +105,10 @@ impl TargetKind for IcebergKind {
         place.warehouse = warehouse;
         place.mode = literal_setting(shown, "write.mode");
         place
+    }
+
+    fn url_of(&self, shown: &Settings) -> Option<SinkUrl> {
+        TargetUrl::of_settings(shown).map(|(url, keys)| SinkUrl::new(url, keys))
     }
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {

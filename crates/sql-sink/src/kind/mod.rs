@@ -4,6 +4,7 @@
 //! `unlisted` reject an unsafe target, `evolution` chooses how migrations are applied, and `schema`
 //! creates types and indexes. After it, `copies` checks the tables. `verifier` and `cutover` serve
 //! their commands. `config` reads a stored sink's settings, and `description` reports them.
+//! `stored` exports a sink, and removes its bookkeeping.
 
 mod checks;
 mod config;
@@ -17,18 +18,20 @@ mod pg_dump;
 mod replaced;
 mod replication;
 mod schema;
+mod stored;
 mod unlisted;
 mod verifier;
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, SinkConnector, name_parts};
 use highwater_control::endpoint::{Endpoint, unusable_login};
 use highwater_control::error::CommandError;
 use highwater_control::host::Host;
 use highwater_control::kind::{
-    DestinationRequest, Field, Form, Naming, Place, Settings, Target, TargetKind, Verifier, dotted,
-    literal_setting,
+    DestinationRequest, Field, Form, Naming, Place, Settings, SinkUrl, Target, TargetKind,
+    Verifier, dotted, literal_setting,
 };
 use highwater_control::login::Login;
 use highwater_control::operator::Operator;
@@ -42,6 +45,7 @@ use self::verifier::StoredVerifier;
 #[non_exhaustive]
 pub struct SqlKind;
 
+#[async_trait(?Send)]
 impl TargetKind for SqlKind {
     fn name(&self) -> &'static str {
         "sql"
@@ -93,6 +97,14 @@ impl TargetKind for SqlKind {
         let mut place = description::database(shown);
         place.mode = literal_setting(shown, "write.mode");
         place
+    }
+
+    fn url_of(&self, shown: &Settings) -> Option<SinkUrl> {
+        stored::url_of(shown)
+    }
+
+    async fn forget(&self, sink: &str, resolved: &Settings) -> Result<bool, CommandError> {
+        stored::forget(sink, resolved).await.map(|()| true)
     }
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, topic: &str) -> Option<String> {

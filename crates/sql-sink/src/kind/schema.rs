@@ -24,9 +24,9 @@ use super::evolution;
 use super::pg_dump::PgDump;
 use crate::schema::{Copier, Omission, Reason, Selection, SourceTable, Stage};
 
-const LEVEL: &str = "schema.copy";
-const SOURCE_URL: &str = "schema.source.url";
-const SOURCE_PASSWORD: &str = "schema.source.password";
+pub(super) const LEVEL: &str = "schema.copy";
+pub(super) const SOURCE_URL: &str = "schema.source.url";
+pub(super) const SOURCE_PASSWORD: &str = "schema.source.password";
 
 /// Maximum printed length, in characters, of the SQL definition of a schema object that is not
 /// copied.

@@ -160,6 +160,14 @@ impl Resource {
     }
 }
 
+/// Validates a stream's definition, and returns it as it would be stored, with all defaults.
+///
+/// # Errors
+/// Returns all problems in one message.
+pub fn complete_definition(definition: &Value) -> Result<Value, String> {
+    Resource::parse(definition).map(|it| it.to_json()).map_err(|all| Problem::summary(&all))
+}
+
 fn source(fields: &mut Fields<'_>) -> Source {
     const NOTHING: Source = Source::Trail { trail: String::new(), path: None };
     let Some(value) = fields.get("source") else {

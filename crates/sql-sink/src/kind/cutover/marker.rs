@@ -8,7 +8,7 @@ use highwater_verify::{Cause, Database, Engine};
 
 /// The `target_table` value, as a SQL literal, of the row in `highwater_tables` that stores the
 /// cut-over's progress. The sink reads the phase there, and refuses to write to a live target.
-const ROW: &str = "'=cutover'";
+pub(crate) const ROW: &str = "'=cutover'";
 
 /// Reads the stored cut-over state of every pipeline that writes to the `target` database.
 pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Marker>, CommandError> {

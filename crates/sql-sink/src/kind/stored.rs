@@ -1,0 +1,84 @@
+//! Describes a stored sink by its URL, and removes its bookkeeping from the target.
+
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT, unusable_login};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{SchemaLevel, Settings, SinkUrl, literal_setting, setting};
+use highwater_control::text::segment;
+use highwater_database::{Address, WritableSession};
+use highwater_verify::{Cause, Database, Engine};
+
+use super::checks::OFFSETS;
+use super::config::{SINK_URL, target_settings};
+use super::cutover::marker;
+use super::schema::{LEVEL, SOURCE_PASSWORD, SOURCE_URL};
+use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys};
+
+const USER: &str = "connection.username";
+const TABLES: &str = "highwater_tables";
+
+/// Returns the URL of a sink that has the settings which `highwater replicate` writes.
+pub(super) fn url_of(shown: &Settings) -> Option<SinkUrl> {
+    let address = literal_setting(shown, SINK_URL)?;
+    let (scheme, rest) = address.split_once("://")?;
+    let url = format!("{scheme}://{}@{rest}", segment(&literal_setting(shown, USER)?));
+    let endpoint = Endpoint::new("target", &url, &|_| None).ok()?;
+    if setting(shown, "connector.class") != "SqlSink" || endpoint.url(false) != address {
+        return None;
+    }
+    let mut described = SinkUrl::new(url, [SINK_URL, USER, LEVEL]);
+    described.schema = Some(SchemaLevel::named(setting(shown, LEVEL)).unwrap_or(SchemaLevel::None));
+    described.source_login_keys = vec![SOURCE_URL, SOURCE_PASSWORD];
+    Some(described)
+}
+
+/// Deletes a sink's rows from the bookkeeping tables, apart from the marker of a cut-over. Drops the
+/// tables if that leaves all of them empty.
+pub(super) async fn forget(sink: &str, resolved: &Settings) -> Result<(), CommandError> {
+    let settings = target_settings(resolved).map_err(unusable_login)?;
+    let mut address = Address::of(&settings).map_err(unusable_login)?;
+    if let (Address::Postgres(login), Some(schemas)) = (&mut address, &settings.schemas) {
+        login.search_path.clone_from(&schemas.search_path);
+    }
+    let mut reader = Database::connect(&address, "target", STATEMENT_TIMEOUT).await?;
+    if !has_table(&mut reader, OFFSETS).await? {
+        return Ok(());
+    }
+    let mut writer = WritableSession::connect(&address, "target", STATEMENT_TIMEOUT).await?;
+    let name = settings.engine.literal(sink);
+    let deletions = [
+        (OFFSETS, format!("DELETE FROM {OFFSETS} WHERE connector = {name}")),
+        (SNAPSHOT_KEYS, SnapshotKeys::discard_all(sink)),
+        (
+            TABLES,
+            format!(
+                "DELETE FROM {TABLES} WHERE connector = {name} AND target_table <> {}",
+                marker::ROW
+            ),
+        ),
+    ];
+    let (mut existing, mut is_used) = (Vec::new(), false);
+    for (table, deletion) in deletions {
+        if has_table(&mut reader, table).await? {
+            writer.rows(&deletion).await?;
+            // The keys of partitions' value lists name no sink, and mean nothing without one.
+            is_used |= table != SNAPSHOT_KEYS
+                && !writer.rows(&format!("SELECT 1 FROM {table} LIMIT 1")).await?.is_empty();
+            existing.push(table);
+        }
+    }
+    drop(reader);
+    if !is_used {
+        writer.rows(&format!("DROP TABLE {}", existing.join(", "))).await?;
+    }
+    Ok(())
+}
+
+async fn has_table(target: &mut Database, table: &str) -> Result<bool, CommandError> {
+    if target.engine == Engine::Postgres {
+        return Ok(!target.value(&format!("SELECT to_regclass('{table}')")).await?.is_empty());
+    }
+    match target.rows(&format!("SELECT 1 FROM {table} LIMIT 0")).await {
+        Err(error) if error.cause == Cause::NotFound => Ok(false),
+        rows => Ok(rows.map(|_| true)?),
+    }
+}
