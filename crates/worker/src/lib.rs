@@ -49,6 +49,7 @@ mod doctor;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod herder;
+mod pipeline_support;
 mod plan;
 mod plugins;
 mod record_layout;
@@ -77,6 +78,7 @@ pub use connectors_dir::declaration::Declaration;
 pub use connectors_dir::files::check_connector_files;
 pub use herder::sink_inputs::{EffectiveSettings, Feed, SinkInputs, TrailPosition};
 pub use highwater_data::Role;
+pub use pipeline_support::{ResolvedSettings, StoredSettings};
 pub use plugins::Plugin;
 pub use record_layout::RecordLayout;
 pub use rest::Requester;

@@ -127,6 +127,14 @@ impl Format {
         }
     }
 
+    /// Returns true if the text has the outline of a pipeline file, and not that of a connector's.
+    pub(super) fn is_pipeline(self, text: &str) -> bool {
+        let entries = if self == Self::Properties { None } else { document::of_yaml(text).ok() };
+        let entries = entries.unwrap_or_default();
+        let has = |key: &str| entries.iter().any(|entry| entry.path[0] == key);
+        (has("source") || has("destinations")) && !has("config") && !has(keys::CLASS)
+    }
+
     pub(super) fn parse(self, text: &str, unnamed: &str) -> Result<Declaration, String> {
         let entries = match self {
             Self::Json => document::of_json(text),

@@ -45,6 +45,10 @@ pub(crate) fn changes(
                 && (configs.properties(name).is_none() || is_gone(mark, name, before, now))
         })
         .map(|(name, mark)| match configs.properties(name) {
+            // A pipeline file adopts the connector of the file that it has replaced.
+            Some(_) if now.pipelines().any(|(file, _)| file == mark.file) => {
+                Change::Release(name.clone())
+            }
             Some(_) if mark.made => Change::Delete(name.clone()),
             _ => Change::Release(name.clone()),
         });
@@ -63,6 +67,7 @@ pub(crate) fn changes(
 fn is_gone(mark: &Mark, name: &str, before: Option<&FolderScan>, now: &FolderScan) -> bool {
     match now.files.get(&mark.file) {
         Some((_, FileState::Read(Ok(declaration)))) => declaration.name != name,
+        Some((_, FileState::Pipeline(_))) => true,
         // An invalid or half-written file may still define the connector.
         Some((_, FileState::Read(Err(_)) | FileState::Unsettled)) => false,
         None => {

@@ -48,6 +48,8 @@ pub(crate) enum FileState {
     Unsettled,
     /// The connector that the file defines, or the error in the file.
     Read(Result<Declaration, String>),
+    /// The text of a pipeline file, which the server applies.
+    Pipeline(String),
 }
 
 /// One scan of the folder: all connector files by name. Two consecutive scans are needed to tell
@@ -95,8 +97,8 @@ impl FolderScan {
             };
             let known = before.files.get(&name).filter(|(known, _)| *known == stamp);
             let found = match known {
-                Some((_, FileState::Read(read))) => FileState::Read(read.clone()),
                 Some((_, FileState::Unsettled)) => read(format, &entry.path(), &name, stamp),
+                Some((_, read)) => read.clone(),
                 None if stamp.is_settled() => read(format, &entry.path(), &name, stamp),
                 None => FileState::Unsettled,
             };
@@ -105,13 +107,21 @@ impl FolderScan {
         Ok(Self { files })
     }
 
+    /// Returns the names and texts of the pipeline files.
+    pub(crate) fn pipelines(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.files.iter().filter_map(|(file, (_, found))| match found {
+            FileState::Pipeline(text) => Some((file.as_str(), text.as_str())),
+            _ => None,
+        })
+    }
+
     /// Returns the connectors that the files define, and the errors by file. If two files define
     /// the same connector, both are in error.
     pub(crate) fn wanted(&self) -> Wanted<'_> {
         let Wanted { mut connectors, mut wrong } = Wanted::default();
         for (file, (_, found)) in &self.files {
             match found {
-                FileState::Unsettled => {}
+                FileState::Unsettled | FileState::Pipeline(_) => {}
                 FileState::Read(Err(why)) => drop(wrong.insert(file, why.clone())),
                 FileState::Read(Ok(declaration)) => match connectors.entry(&declaration.name) {
                     Entry::Vacant(free) => drop(free.insert((file, declaration))),
@@ -168,6 +178,9 @@ fn read(format: Format, path: &Path, name: &str, stamp: Stamp) -> FileState {
         Err(error) => return FileState::Read(Err(error.to_string())),
     };
     let read = format.parse(&text, name.rsplit_once('.').map_or(name, |(stem, _)| stem));
+    if read.is_err() && format.is_pipeline(&text) {
+        return FileState::Pipeline(text);
+    }
     // A file that an earlier release ran must keep running (rule U5).
     for ambiguity in read.iter().flat_map(|declaration| &declaration.ambiguities) {
         tracing::warn!(file = name, "{ambiguity}");

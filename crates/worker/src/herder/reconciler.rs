@@ -31,6 +31,8 @@ pub(crate) struct FolderState {
     look: Option<FolderScan>,
     /// Errors by file name. The empty name stands for the folder itself.
     wrong: BTreeMap<String, String>,
+    /// The server's findings about the pipeline files.
+    of_pipelines: Vec<Finding>,
 }
 
 /// The folder of connector files, if the server has one.
@@ -55,7 +57,25 @@ impl Folder {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let Some(folder) = &self.path else { return Vec::new() };
         let state = self.state.lock();
-        state.wrong.iter().map(|(file, why)| finding(folder, file, why)).collect()
+        let wrong = state.wrong.iter().map(|(file, why)| finding(folder, file, why));
+        wrong.chain(state.of_pipelines.iter().cloned()).collect()
+    }
+
+    /// Returns every file of the latest scan, with its text if it is a valid pipeline file. Returns
+    /// `None` before the first scan.
+    pub(crate) fn files(&self) -> Option<BTreeMap<PathBuf, Option<String>>> {
+        let (folder, state) = (self.path.as_ref()?, self.state.lock());
+        let (folder, look) = (std::path::absolute(folder).ok()?, state.look.as_ref()?);
+        let mut files: BTreeMap<_, _> =
+            look.files.keys().map(|it| (folder.join(it), None)).collect();
+        files.extend(
+            look.pipelines().map(|(file, text)| (folder.join(file), Some(text.to_owned()))),
+        );
+        Some(files)
+    }
+
+    pub(crate) fn set_pipeline_findings(&self, findings: Vec<Finding>) {
+        self.state.lock().of_pipelines = findings;
     }
 
     /// Replaces the current errors, and logs each error that is new or resolved.

@@ -97,7 +97,8 @@ async fn doer(herder: &Herder, parts: &mut Parts) -> ForwardTarget {
         params.find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned())
     };
     let connector = param("connector");
-    if connector.is_none() && parts.uri.path() != "/connectors" {
+    let is_pipeline = parts.uri.path().starts_with("/highwater/v1/pipelines/");
+    if connector.is_none() && !is_pipeline && parts.uri.path() != "/connectors" {
         return ForwardTarget::Here;
     }
     // A source that has barriers has one task.

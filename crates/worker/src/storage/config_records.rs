@@ -15,6 +15,8 @@ pub(crate) const TARGET: &str = "target-state-";
 /// Key prefix of the records that say which file manages a connector. Kafka Connect ignores keys
 /// that it does not know.
 pub(crate) const DECLARED: &str = "highwater-declared-";
+/// Key prefix of the records of pipelines, which the worker stores but does not interpret.
+pub(crate) const PIPELINE: &str = "highwater-pipeline-";
 pub(crate) const RESTART: &str = "restart-connector-";
 /// Key prefix of cluster-wide log level changes.
 pub(crate) const LOGGER: &str = "logger-cluster-";
@@ -99,6 +101,11 @@ pub(crate) fn put_tasks(topic: &str, name: &str, tasks: &[Properties]) -> Vec<Ou
 /// Returns the record that stores which file manages a connector, or a tombstone for `None`.
 pub(crate) fn put_mark(topic: &str, name: &str, mark: Option<&Mark>) -> OutgoingRecord {
     record(topic, &format!("{DECLARED}{name}"), mark.map(Mark::value).as_ref())
+}
+
+/// Returns the record that stores a pipeline's state, or a tombstone for `None`.
+pub(crate) fn put_pipeline(topic: &str, name: &str, value: Option<&Value>) -> OutgoingRecord {
+    record(topic, &format!("{PIPELINE}{name}"), value)
 }
 
 /// Returns the record that tells all workers to restart a connector.

@@ -3,8 +3,8 @@
 //!
 //! The keys are `connector-NAME`, `task-NAME-N`, `commit-NAME` and `target-state-NAME`. Values are
 //! JSON without a schema, and a tombstone deletes. `restart-connector-NAME` and
-//! `logger-cluster-NAME` are commands to all workers. `highwater-declared-NAME` is Highwater's own
-//! key, and names the file that manages a connector. Other keys belong to Kafka Connect and are
+//! `logger-cluster-NAME` are commands to all workers. `highwater-declared-NAME` names the file that
+//! manages a connector, and `highwater-pipeline-NAME` holds a pipeline's state. Other keys are
 //! ignored. `task_configs` interprets the task records, and `config_records` builds the records to
 //! write.
 
@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::config_records::{
-    COMMIT, CONNECTOR, DECLARED, FENCING, LOGGER, Mark, RESTART, Restart, TARGET, TASK, tasks_of,
+    COMMIT, CONNECTOR, DECLARED, FENCING, LOGGER, Mark, PIPELINE, RESTART, Restart, TARGET, TASK,
+    tasks_of,
 };
 use super::target_state::TargetState;
 use super::task_configs::TaskConfigs;
@@ -57,6 +58,8 @@ pub(crate) struct ConfigState {
     fenced: BTreeMap<String, u32>,
     /// The file that manages each file-defined connector, by connector name.
     marks: BTreeMap<String, Mark>,
+    /// The record of each pipeline, by name.
+    pipelines: BTreeMap<String, Value>,
     /// Connectors whose tasks changed since the last fencing, so that their previous tasks must
     /// still be fenced.
     unfenced: BTreeSet<String>,
@@ -108,6 +111,11 @@ impl ConfigState {
         &self.marks
     }
 
+    /// Returns the record of each pipeline, by name.
+    pub(crate) const fn pipelines(&self) -> &BTreeMap<String, Value> {
+        &self.pipelines
+    }
+
     /// Returns which file manages a connector, if any does.
     pub(crate) fn mark(&self, name: &str) -> Option<&Mark> {
         self.marks.get(name)
@@ -142,6 +150,8 @@ impl ConfigState {
             put(&mut self.fenced, name, value, tasks_of)
         } else if let Some(name) = key.strip_prefix(DECLARED) {
             put(&mut self.marks, name, value, Mark::from_value)
+        } else if let Some(name) = key.strip_prefix(PIPELINE) {
+            put(&mut self.pipelines, name, value, |record| Some(record.clone()))
         } else {
             true
         };

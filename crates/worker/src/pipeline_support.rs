@@ -1,0 +1,112 @@
+//! The parts of a worker on which the server builds pipelines: their records, the stored
+//! configurations, and the pipeline files of the followed folder.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use highwater_connector::{Finding, Problem};
+use serde_json::Value;
+
+use crate::Worker;
+use crate::config::masking::masked;
+use crate::rest::forward::forwarded;
+use crate::secrets::Redactor;
+use crate::storage::config_records;
+
+/// A connector's configuration as it is stored. It has no `Debug`, because it holds secrets.
+#[non_exhaustive]
+pub struct StoredSettings {
+    /// The settings with their literal secrets and unresolved references. They must never be shown.
+    pub stored: BTreeMap<String, String>,
+    /// The settings as the REST API shows them.
+    pub shown: BTreeMap<String, String>,
+}
+
+/// Settings whose references are resolved. It has no `Debug`, because it holds secrets.
+pub struct ResolvedSettings {
+    /// The settings. They must never be shown.
+    pub settings: BTreeMap<String, String>,
+    redactor: Redactor,
+}
+
+impl ResolvedSettings {
+    /// Returns a text without the secrets that the settings referred to.
+    pub fn redact(&self, text: &str) -> String {
+        self.redactor.text(text)
+    }
+}
+
+impl Worker {
+    /// Returns true if this worker makes the changes of its group.
+    pub fn leads(&self) -> bool {
+        self.herder.leads()
+    }
+
+    /// Makes the leader answer the changes that are sent to these routes below
+    /// `/highwater/v1/pipelines/`.
+    pub fn forward_to_leader<S: Clone + Send + Sync + 'static>(
+        &self,
+        routes: Router<S>,
+    ) -> Router<S> {
+        routes.route_layer(from_fn_with_state(Arc::clone(&self.herder), forwarded))
+    }
+
+    /// Returns the record of each pipeline, by name.
+    pub fn pipeline_records(&self) -> BTreeMap<String, Value> {
+        self.herder.configs().pipelines().clone()
+    }
+
+    /// Stores a pipeline's record, or removes it.
+    ///
+    /// # Errors
+    /// This worker is not the leader, or the log fails.
+    pub async fn store_pipeline(&self, name: &str, record: Option<&Value>) -> Result<(), String> {
+        let _turn = self.herder.turn().await.map_err(|refusal| refusal.message())?;
+        let record = config_records::put_pipeline(&self.herder.config.configs_topic, name, record);
+        Box::pin(self.herder.write(vec![record])).await.map_err(|error| error.to_string())
+    }
+
+    /// Returns a connector's configuration, if the connector exists.
+    pub fn stored_settings(&self, name: &str) -> Option<StoredSettings> {
+        let stored = self.herder.properties(name).ok()?;
+        Some(StoredSettings { shown: masked(self.herder.plugin(&stored), &stored), stored })
+    }
+
+    /// Resolves references under the server's allow-lists. It blocks while it reads files.
+    ///
+    /// # Errors
+    /// Returns a problem for each reference that cannot be resolved.
+    pub fn resolve_references(
+        &self,
+        given: &BTreeMap<String, String>,
+    ) -> Result<ResolvedSettings, Vec<Problem>> {
+        let resolved = self.herder.config.secrets.resolve(given)?;
+        Ok(ResolvedSettings { settings: resolved.properties, redactor: resolved.redactor })
+    }
+
+    /// Returns the interval between scans of the followed folder, if there is one.
+    pub fn folder_interval(&self) -> Option<Duration> {
+        let config = &self.herder.config;
+        config.connectors_dir.as_ref().map(|_| config.connectors_interval)
+    }
+
+    /// Returns the absolute path of the followed folder, if there is one.
+    pub fn followed_folder(&self) -> Option<PathBuf> {
+        std::path::absolute(self.herder.config.connectors_dir.as_ref()?).ok()
+    }
+
+    /// Returns the files of the followed folder, each with its text if it is a pipeline file.
+    /// Returns `None` before the first scan.
+    pub fn followed_files(&self) -> Option<BTreeMap<PathBuf, Option<String>>> {
+        self.herder.folder.files()
+    }
+
+    /// Replaces the findings about pipeline files that the doctor reports.
+    pub fn report_pipeline_files(&self, findings: Vec<Finding>) {
+        self.herder.folder.set_pipeline_findings(findings);
+    }
+}
