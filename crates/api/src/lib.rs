@@ -21,6 +21,7 @@ pub mod backup;
 pub mod delivery;
 pub mod edits;
 pub mod health;
+pub mod lifecycle;
 pub mod moves;
 mod open_enum;
 pub mod openapi;

@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 use crate::backup::CopyJob;
 use crate::scalar::Text;
 use crate::{
-    backup, delivery, edits, health, moves, overview, pipelines, row_history, snapshots, streams,
-    target, topics, verify,
+    backup, delivery, edits, health, lifecycle, moves, overview, pipelines, row_history, snapshots,
+    streams, target, topics, verify,
 };
 
 /// The start of every route's path.
@@ -119,6 +119,42 @@ pub static ROUTES: &[Route] = &[
     route::<pipelines::PipelineAnswer>("post", "/pipelines", "Create a pipeline")
         .body::<pipelines::PipelineRequest>()
         .errors(&[409, 422]),
+    route::<lifecycle::PipelineList>("get", "/pipelines", "List the pipelines"),
+    route::<lifecycle::PipelinePlan>(
+        "post",
+        "/pipelines/plan",
+        "Check a pipeline file, and plan its changes; changes nothing",
+    )
+    .body::<lifecycle::FileRequest>()
+    .errors(&[409, 422]),
+    route::<lifecycle::PipelinePlan>(
+        "post",
+        "/pipelines/apply",
+        "Create or change a pipeline from its file",
+    )
+    .body::<lifecycle::FileRequest>()
+    .errors(&[409, 422]),
+    route::<lifecycle::PipelineStatus>(
+        "get",
+        "/pipelines/{pipeline}/status",
+        "Get a pipeline's source and destinations",
+    ),
+    route::<lifecycle::PipelineFile>(
+        "get",
+        "/pipelines/{pipeline}/file",
+        "Export a pipeline as a file",
+    ),
+    route::<lifecycle::Steered>("post", "/pipelines/{pipeline}/pause", "Pause a pipeline")
+        .errors(&[409, 422]),
+    route::<lifecycle::Steered>("post", "/pipelines/{pipeline}/resume", "Resume a pipeline")
+        .errors(&[409, 422]),
+    route::<lifecycle::PipelinePlan>(
+        "post",
+        "/pipelines/{pipeline}/delete",
+        "Plan the deletion of a pipeline, and delete it with consent",
+    )
+    .body::<lifecycle::DeleteRequest>()
+    .errors(&[409, 422]),
     route::<overview::ConnectorOverview>(
         "get",
         "/connectors/{connector}/overview",

@@ -6,13 +6,19 @@
 //!
 //! - [`source`]: plans, checks and starts a source connector.
 //! - [`capture`], [`replicate`], [`verify`], [`cutover`]: the commands of those names.
+//! - [`mod@file`]: reads and writes pipeline files.
+//! - [`lifecycle`]: lists, plans, applies, exports and deletes whole pipelines.
 //! - [`guided`]: checks and creates a new pipeline for a request.
 //! - [`waiting`]: waits until a destination has caught up.
 //! - `membership`: decides which connectors belong together.
 
 pub mod capture;
 pub mod cutover;
+pub mod file;
+#[cfg(feature = "fuzz")]
+pub mod fuzz;
 pub mod guided;
+pub mod lifecycle;
 mod membership;
 pub mod replicate;
 pub mod source;

@@ -33,6 +33,7 @@ pub fn entries() -> Vec<Entry> {
         highwater_kafka::fuzz::ENTRIES,
         highwater_mysql::fuzz::ENTRIES,
         highwater_oracle::fuzz::ENTRIES,
+        highwater_pipeline::fuzz::ENTRIES,
         highwater_postgres::fuzz::ENTRIES,
         highwater_servicenow::fuzz::ENTRIES,
         highwater_transforms::fuzz::ENTRIES,

@@ -70,6 +70,8 @@ pub(crate) struct Api {
     /// Whether the latest request timed out.
     is_silent: AtomicBool,
     probe_timeout: Duration,
+    /// The wait for a response while the server answers its liveness probes.
+    pub(crate) response_timeout: Duration,
     terminal: Terminal,
 }
 
@@ -110,6 +112,7 @@ impl Api {
             has_changed: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
             probe_timeout: PROBE_TIMEOUT,
+            response_timeout: RESPONSE_TIMEOUT,
             terminal: Terminal(output::Output::Text),
         }
     }
@@ -178,7 +181,7 @@ impl Api {
         }
         let is_change = !method.is_safe()
             && !path.contains("/config/validate")
-            && !path.ends_with("/offsets/plan")
+            && !path.ends_with("/plan")
             && !path.ends_with("/barrier");
         let mut request = Request::new(Bytes::from(body.map(Value::to_string).unwrap_or_default()));
         let uri = format!("{}{path}", self.url).parse();
@@ -192,7 +195,7 @@ impl Api {
         let client = Client {
             tls: tls.map_err(|cause| self.untrusted(cause))?,
             connect_timeout: CONNECT_TIMEOUT,
-            response_timeout: RESPONSE_TIMEOUT,
+            response_timeout: self.response_timeout,
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
         let response = self.exchange(client, request, is_change).await?;

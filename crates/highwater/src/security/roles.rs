@@ -111,6 +111,15 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             let operation = if looks { Operation::Describe } else { Operation::AlterConfigs };
             (operation, Target::Connector((*name).to_owned()))
         }
+        // The handlers show and steer only the connectors that the user's grants cover.
+        ["highwater", "v1", "pipelines"] | ["highwater", "v1", "pipelines", _, "status"]
+            if looks =>
+        {
+            (Operation::Describe, Target::Server)
+        }
+        ["highwater", "v1", "pipelines", _, "pause" | "resume"] if *method == Method::POST => {
+            (Operation::Alter, Target::Connector(ANY.to_owned()))
+        }
         // Dead letters, a webhook's responses and a comparison can quote any row. A new pipeline
         // connects to any database that the request names.
         ["highwater", "v1", "connectors", _, "dead-letters" | "tasks" | "verify", ..]
@@ -210,6 +219,14 @@ mod tests {
         ("GET", "/highwater/v1/topics/t/row-history", Admin),
         ("POST", "/highwater/v1/topics/t/stream-preview", Admin),
         ("POST", "/highwater/v1/pipelines", Admin),
+        ("GET", "/highwater/v1/pipelines", View),
+        ("GET", "/highwater/v1/pipelines/p/status", View),
+        ("GET", "/highwater/v1/pipelines/p/file", Admin),
+        ("POST", "/highwater/v1/pipelines/p/pause", Operate),
+        ("POST", "/highwater/v1/pipelines/p/resume", Operate),
+        ("POST", "/highwater/v1/pipelines/p/delete", Admin),
+        ("POST", "/highwater/v1/pipelines/plan", Admin),
+        ("POST", "/highwater/v1/pipelines/apply", Admin),
         ("POST", "/highwater/v1/pipelines/check", Admin),
         ("POST", "/highwater/v1/pipelines/source", Admin),
         ("GET", "/highwater/v1/connectors/c/target", View),

@@ -17,6 +17,7 @@ pub(crate) mod telemetry;
 
 pub(crate) use backup_jobs::{backed_up, exit_of, failed, restored};
 pub(crate) use doctor::report;
+pub(crate) use operations::{OwnClient, TIME_LIMIT};
 pub(crate) use plugins::Registry;
 
 use std::net::SocketAddr;
@@ -78,7 +79,7 @@ pub(crate) async fn run(flags: &ServerFlags, registry: &Registry) -> Result<(), 
         }
         return Ok(());
     }
-    serve(&settings, registry, async |places| {
+    serve(&settings, registry, async |places, _| {
         // The server continues even if its output is closed.
         let _ = output::line(&banner::text(places));
         std::future::pending().await
@@ -92,13 +93,22 @@ pub(crate) async fn run_with(
     registry: &Registry,
     foreground: impl AsyncFnOnce(String) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    serve(&settings::load(flags)?, registry, async |places| foreground(places.url()).await).await
+    serve(&settings::load(flags)?, registry, async |places, _| foreground(places.url()).await).await
+}
+
+/// Does what [`run_with`] does, for work that calls the server from within.
+pub(crate) async fn run_within(
+    flags: &ServerFlags,
+    registry: &Registry,
+    foreground: impl AsyncFnOnce(&OwnClient) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    serve(&settings::load(flags)?, registry, async |_, client| foreground(client).await).await
 }
 
 async fn serve(
     settings: &Settings,
     registry: &Registry,
-    foreground: impl AsyncFnOnce(&BannerInfo) -> Result<(), CommandError>,
+    foreground: impl AsyncFnOnce(&BannerInfo, &OwnClient) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let log_levels = logging::start(settings)?;
     let files = OpenFiles::claim();
@@ -115,7 +125,8 @@ async fn serve(
     let places = server.places(settings);
     let result = tokio::select! {
         biased;
-        result = foreground(&places) => result,
+        result = foreground(&places, &server.client) => result,
+        never = Box::pin(server.client.follow_folder()) => match never {},
         () = asked.next() => {
             let _ = output::line("stopping: the sources stop at a transaction boundary, then the log closes");
             Ok(())
@@ -136,6 +147,7 @@ struct Server {
     streams: Streams,
     /// The backup jobs. `None` with an external Kafka cluster.
     backups: Option<Arc<BackupJobs>>,
+    client: OwnClient,
     gate: Arc<Gate>,
     http_address: SocketAddr,
     http: JoinHandle<()>,
@@ -206,8 +218,14 @@ impl Server {
             &bootstrap,
             &registry.kinds,
         );
-        let operations =
-            Operations::new(settings, http_address, router, registry, &worker, &bootstrap);
+        let operations = Arc::new(Operations::new(
+            settings,
+            http_address,
+            router,
+            registry,
+            &worker,
+            &bootstrap,
+        ));
         let checked = match &embedded {
             Some(embedded) => CheckedLog::Embedded {
                 log: embedded.log.clone(),
@@ -234,7 +252,8 @@ impl Server {
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
         let connect = connect.layer(axum::Extension(AllRoutes::default()));
         gate.open(ours.merge(reports).merge(streams.router()).merge(connect));
-        Ok(Self { embedded, worker, streams, backups, gate, http_address, http, stop_http })
+        let client = OwnClient::new(operations, &users.access());
+        Ok(Self { embedded, worker, streams, backups, client, gate, http_address, http, stop_http })
     }
 
     fn places(&self, settings: &Settings) -> BannerInfo {

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use highwater_control::host::Permission;
 
 /// Flags of `highwater server`. Each overrides the configuration file.
-#[derive(Debug, Args, Default)]
+#[derive(Clone, Debug, Args, Default)]
 pub(crate) struct ServerFlags {
     /// Configuration file (TOML); docs/reference/configuration.md lists the keys.
     #[arg(long, env = "HIGHWATER_CONFIG")]

@@ -89,6 +89,14 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/pipelines", "admin"),
     ("post", "/highwater/v1/pipelines/check", "admin"),
     ("post", "/highwater/v1/pipelines/source", "admin"),
+    ("get", "/highwater/v1/pipelines", "view"),
+    ("post", "/highwater/v1/pipelines/plan", "admin"),
+    ("post", "/highwater/v1/pipelines/apply", "admin"),
+    ("get", "/highwater/v1/pipelines/{pipeline}/status", "view"),
+    ("get", "/highwater/v1/pipelines/{pipeline}/file", "admin"),
+    ("post", "/highwater/v1/pipelines/{pipeline}/pause", "operate"),
+    ("post", "/highwater/v1/pipelines/{pipeline}/resume", "operate"),
+    ("post", "/highwater/v1/pipelines/{pipeline}/delete", "admin"),
     ("get", "/highwater/v1/connectors/{connector}/verify", "admin"),
     ("post", "/highwater/v1/connectors/{connector}/verify", "admin"),
     ("delete", "/highwater/v1/connectors/{connector}/verify", "admin"),
@@ -281,6 +289,7 @@ fn real(path: &str) -> String {
     path.replace("{plugin}", "FileStreamSource")
         .replace("{logger}", "highwater_worker")
         .replace("{connector}", "-")
+        .replace("{pipeline}", "-")
         .replace("{topic}", "t")
         .replace("{task}", "0")
 }

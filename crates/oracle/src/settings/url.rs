@@ -62,6 +62,7 @@ impl UrlForm for Url {
             "database.user" => USER,
             "database.password" => PASSWORD,
             "table.include.list" => TABLES,
+            "table.exclude.list" => "cdc.tables.exclude",
             "topic.prefix" => "cdc.topic.prefix",
             other => other,
         }

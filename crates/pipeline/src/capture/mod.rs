@@ -1,6 +1,6 @@
 //! Creates a source connector, a stream of its trail and optionally a webhook.
 
-mod webhook;
+pub(crate) mod webhook;
 
 pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
 

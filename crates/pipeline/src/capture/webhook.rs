@@ -37,14 +37,14 @@ pub struct WebhookRequest {
 }
 
 /// The parts of a webhook's URL that an allow-list compares.
-pub(super) struct Address {
-    pub(super) origin: String,
+pub(crate) struct Address {
+    pub(crate) origin: String,
     /// It may contain a token, so it is never printed.
-    pub(super) path: String,
+    pub(crate) path: String,
 }
 
 impl Address {
-    pub(super) fn parse(url: &str) -> Result<Self, CommandError> {
+    pub(crate) fn parse(url: &str) -> Result<Self, CommandError> {
         let parsed = url.trim().parse::<Uri>().ok().and_then(|uri| {
             let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
             let host = uri.authority()?.as_str().rsplit('@').next()?;

@@ -30,8 +30,8 @@ const MYSQL_COLUMNS: &str = "\
     FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
 
 /// The tables that a source offers. A partitioned table stands for its partitions.
-pub(super) struct Catalog {
-    pub(super) tables: Vec<OfferedTable>,
+pub(crate) struct Catalog {
+    pub(crate) tables: Vec<OfferedTable>,
     /// The same tables in the same order, as the database lists them.
     listed: Vec<Listed>,
 }
@@ -44,7 +44,7 @@ struct Match<'a> {
 
 impl Catalog {
     /// Lists the tables that `config` captures. Returns `None` if there are too many.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         operator: &dyn Operator,
         source: &mut Endpoint,
         config: &Value,

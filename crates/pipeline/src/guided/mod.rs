@@ -3,8 +3,8 @@
 //! `request` validates what is asked, and `outcome` records what happens. `catalog` lists the
 //! source's tables, and `names` finds what exists under a pipeline's name.
 
-mod catalog;
-mod names;
+pub(crate) mod catalog;
+pub(crate) mod names;
 mod outcome;
 mod request;
 

@@ -23,10 +23,10 @@ static RESERVED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Keeps a second request from creating a pipeline of the same name. Its command would adopt the
 /// first one's connectors, and replace their excluded columns and their destination.
-pub(super) struct Reservation(String);
+pub(crate) struct Reservation(String);
 
 impl Reservation {
-    pub(super) fn new(name: &str) -> Result<Self, CommandError> {
+    pub(crate) fn new(name: &str) -> Result<Self, CommandError> {
         if RESERVED.lock().insert(name.to_owned()) {
             return Ok(Self(name.to_owned()));
         }

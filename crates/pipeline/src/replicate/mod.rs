@@ -1,10 +1,12 @@
 //! Creates a source connector, and a sink that copies its trail into any kind of target.
 //!
 //! `options` rejects what does not apply, and `launch` starts the connectors. `progress` and
-//! `first_copy` describe them while they run.
+//! `first_copy` describe them while they run. `member` does the same for one destination of a
+//! pipeline file, whose source connector the caller owns.
 
 mod first_copy;
 mod launch;
+mod member;
 mod options;
 mod progress;
 
@@ -29,6 +31,7 @@ use crate::source::{checked_config, sharing};
 use crate::waiting::goal::Goal;
 
 pub use first_copy::FirstCopy;
+pub(crate) use member::{Member, SharedSource};
 pub use progress::{finished_snapshot_warnings, progress_of, warn_of_skipped};
 
 /// A requested replication. Call [`Self::check`], [`Self::start`] and then [`Self::catch_up`].

@@ -7,6 +7,7 @@ mod findings;
 pub(crate) mod lists;
 pub(crate) mod plan;
 pub(crate) mod sharing;
+pub(crate) mod spelling;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -106,6 +107,27 @@ fn report_exclusions(operator: &dyn Operator, plan: &Plan, stored: &Value, confi
             lists::names(&kept)
         ));
     }
+}
+
+/// Has the server check a complete configuration against the database. Creates nothing.
+pub(crate) async fn check_connector(
+    api: &dyn Server,
+    plan: &Plan,
+    config: &Value,
+    stored: Option<&Value>,
+) -> Result<(), CommandError> {
+    // An earlier pattern may match nothing today, after a rename, and must not count as mistyped.
+    let mut proposed = config.clone();
+    let added = plan.new_exclusions(stored);
+    if !added.is_empty() {
+        proposed[EXCLUDED_COLUMNS] = added.join(",").into();
+    }
+    let findings = configs::check(api, &plan.name, &proposed, true).await?.unwrap_or_default();
+    let review = Review::of(plan, &proposed, stored, findings)?;
+    if review.is_busy {
+        api.operator().report(Event::SourceBusy);
+    }
+    prerequisites(&review.findings, RETRY)
 }
 
 /// Creates the connector, or updates and resumes an existing one, and waits until it runs.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use highwater_connector::{UrlForm, UrlSettings, patterns, wildcard_pattern};
-use highwater_control::endpoint::{Endpoint, invalid_url};
+use highwater_connector::{UrlForm, UrlSettings, patterns};
+use highwater_control::endpoint::invalid_url;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::Kinds;
 use highwater_control::remedy::{RENAME, Remedy};
@@ -13,9 +13,11 @@ use highwater_database::{unwrapped_url, url_scheme};
 use serde_json::{Map, Value};
 
 use super::lists::{self, Revealed};
+use super::spelling::{Spelling, column_pattern};
 
 pub(crate) const EXCLUDED_COLUMNS: &str = "column.exclude.list";
 pub(crate) const TABLES: &str = "table.include.list";
+pub(crate) const EXCLUDED_TABLES: &str = "table.exclude.list";
 pub(crate) const TRAIL: &str = "topic.prefix";
 
 /// A stream's name has at most this many characters.
@@ -29,6 +31,8 @@ pub struct SourceRequest {
     pub url: String,
     /// The tables. Empty means all, or those of an earlier run.
     pub tables: Vec<String>,
+    /// The tables to leave out, besides those of an earlier run.
+    pub exclude_tables: Vec<String>,
     /// The columns that never leave the source connector.
     pub exclude_columns: Vec<String>,
     /// The columns that an earlier run excluded, and that are captured from now on.
@@ -52,6 +56,8 @@ pub(crate) struct Plan {
     pub(crate) given: Map<String, Value>,
     /// Whether `--exclude-columns` is given.
     pub(crate) excludes_columns: bool,
+    /// Whether `--exclude-tables` is given.
+    pub(crate) excludes_tables: bool,
     pub(super) revealed: Vec<Revealed>,
     /// Default connector settings, used only when the connector is new.
     defaults: BTreeMap<String, String>,
@@ -93,11 +99,8 @@ impl Plan {
             }
             keys.insert("topic.routing".to_owned(), "table".to_owned());
         }
-        let source = Endpoint::new("source", &request.url, environment);
-        let qualified = |tables: &[String]| {
-            source.as_ref().map_or_else(|_| tables.to_vec(), |source| source.tables(tables))
-        };
-        let tables = qualified(&request.tables);
+        let spelling = Spelling::new(form, &database, &request.url, environment);
+        let tables = spelling.qualified(&request.tables);
         let mut lists = BTreeMap::from_iter(table_lists(form, &database, &tables)?);
         // The tables of the URL's schema are only a default.
         let schema_tables = request.tables.is_empty().then(|| lists.remove(tables_key)).flatten();
@@ -110,10 +113,12 @@ impl Plan {
         let has_selection = !request.tables.is_empty()
             || [tables_key, form.database_key()].iter().any(|key| set.contains_key(*key));
         let plain_tables = plain_tables.filter(|_| !set.contains_key(tables_key));
-        let table_pattern = |table: &str| {
-            let mut lists = form.table_settings(&database, &qualified(&[table.to_owned()]));
-            lists.remove(tables_key).unwrap_or_default()
-        };
+        let table_pattern = |table: &str| spelling.table(table);
+        let excludes_tables = !request.exclude_tables.is_empty();
+        if excludes_tables {
+            let list = excluded_tables(request, form, table_pattern)?;
+            given.insert(form.key(EXCLUDED_TABLES).to_owned(), list.into());
+        }
         let excludes_columns = !request.exclude_columns.is_empty();
         if excludes_columns {
             given.insert(
@@ -136,7 +141,7 @@ impl Plan {
         defaults.extend(form.defaults(&name));
         defaults.extend(["name", form.key(TRAIL)].map(|key| (key.to_owned(), name.clone())));
         // A table include list cannot be combined with an exclude list.
-        defaults.extend(schema_tables.map(|list| match given.contains_key("table.exclude.list") {
+        defaults.extend(schema_tables.map(|list| match given.contains_key(EXCLUDED_TABLES) {
             true => ("schema.include.list".to_owned(), list.replace(r"\..*", "")),
             false => (tables_key.to_owned(), list),
         }));
@@ -146,11 +151,30 @@ impl Plan {
             form,
             given,
             excludes_columns,
+            excludes_tables,
             revealed,
             defaults,
             has_selection,
             plain_tables,
         })
+    }
+
+    /// Describes a connector whose complete configuration the caller has, for its checks and its
+    /// start. The columns that `config` excludes count as named by the operator.
+    pub(crate) fn of_connector(name: &str, form: &'static dyn UrlForm, config: &Value) -> Self {
+        let excluded = config.get(EXCLUDED_COLUMNS).cloned();
+        Self {
+            name: name.to_owned(),
+            database: String::new(),
+            form,
+            given: Map::from_iter(excluded.map(|list| (EXCLUDED_COLUMNS.to_owned(), list))),
+            excludes_columns: true,
+            excludes_tables: false,
+            revealed: Vec::new(),
+            defaults: BTreeMap::new(),
+            has_selection: true,
+            plain_tables: None,
+        }
     }
 
     /// Makes a new connector compress its records, which suits a trail that only Highwater reads.
@@ -233,7 +257,12 @@ impl Plan {
         if !self.revealed.is_empty() {
             hidden = lists::without(&hidden, &self.revealed);
         }
+        let left_out = self.key(EXCLUDED_TABLES);
+        let lists = [&config, &self.given].map(|it| it.get(left_out).and_then(Value::as_str));
+        let [earlier, requested] = lists.map(Option::unwrap_or_default);
+        let tables = self.excludes_tables.then(|| lists::union(earlier, requested));
         config.extend(self.given.clone().into_iter().filter(|(key, _)| !is_kept(key)));
+        config.extend(tables.map(|list| (left_out.to_owned(), list.into())));
         // Replacing the list would send out the columns that an earlier run has hidden.
         config.entry(EXCLUDED_COLUMNS).and_modify(|list| *list = hidden.into());
         Ok(config)
@@ -252,6 +281,24 @@ pub(crate) fn table_lists(
     }
     let lists = form.table_settings(database, tables).into_iter();
     Ok(lists.filter(|(_, list)| !list.is_empty()).collect())
+}
+
+/// Returns the list for `--exclude-tables`.
+fn excluded_tables(
+    request: &SourceRequest,
+    form: &dyn UrlForm,
+    table_pattern: impl Fn(&str) -> String,
+) -> Result<String, CommandError> {
+    let key = form.key(EXCLUDED_TABLES);
+    if request.settings.contains_key(key) {
+        let what = format!("--exclude-tables cannot be combined with {key}");
+        return Err(CommandError::usage(what).remedy("omit one of them"));
+    } else if request.exclude_tables.iter().any(|table| table.trim().is_empty()) {
+        return Err(CommandError::usage("--exclude-tables has an empty name")
+            .remedy("write --exclude-tables audit_log,sessions"));
+    }
+    let patterns: Vec<_> = request.exclude_tables.iter().map(|it| table_pattern(it)).collect();
+    Ok(patterns.join(","))
 }
 
 /// Returns the list for `--exclude-columns`.
@@ -312,25 +359,13 @@ fn column_list(
     columns: &[String],
     table_pattern: impl Fn(&str) -> String,
 ) -> Result<String, CommandError> {
-    let pattern = |text: &String| match split_column(text.trim()) {
-        (Some(""), _) | (_, "") => Err(CommandError::usage(format!("{flag} has an empty name"))
-            .remedy(format!("write {flag} customers.email,password_hash"))),
-        (table, column) => {
-            let table = table.map_or_else(|| ".*".to_owned(), &table_pattern);
-            Ok(format!(r"{table}\.{}", wildcard_pattern(column)))
-        }
+    let pattern = |text: &String| {
+        column_pattern(text, &table_pattern).ok_or_else(|| {
+            CommandError::usage(format!("{flag} has an empty name"))
+                .remedy(format!("write {flag} customers.email,password_hash"))
+        })
     };
     Ok(columns.iter().map(pattern).collect::<Result<Vec<_>, _>>()?.join(","))
-}
-
-/// Splits `[TABLE.]COLUMN`. A column's name that contains a dot must be in quotes.
-fn split_column(text: &str) -> (Option<&str>, &str) {
-    let unquoted = |[open, close]: [char; 2]| match text.strip_suffix(close)?.rsplit_once(open)? {
-        ("", column) => Some((None, column)),
-        (table, column) => Some((Some(table.strip_suffix('.')?), column)),
-    };
-    let plain = || text.rsplit_once('.').map_or((None, text), |(table, name)| (Some(table), name));
-    [['"', '"'], ['`', '`'], ['[', ']']].into_iter().find_map(unquoted).unwrap_or_else(plain)
 }
 
 /// Converts the regular expressions of a connector's table include list back into the value of
@@ -347,7 +382,7 @@ pub(crate) fn tables_of(list: &str) -> String {
     tables
 }
 
-fn writes_trail(config: &Map<String, Value>) -> bool {
+pub(crate) fn writes_trail(config: &Map<String, Value>) -> bool {
     let is = |key: &str, value: &str| {
         config.get(key).and_then(Value::as_str).map(|it| it.trim().eq_ignore_ascii_case(value))
     };
@@ -355,7 +390,7 @@ fn writes_trail(config: &Map<String, Value>) -> bool {
 }
 
 /// Returns a name that is valid for a connector, a topic and a stream.
-fn name_for(text: &str) -> String {
+pub(crate) fn name_for(text: &str) -> String {
     let prefix = if text.starts_with(|it: char| it.is_ascii_alphabetic()) { "" } else { "db_" };
     let valid = |char: char| if char.is_ascii_alphanumeric() || char == '-' { char } else { '_' };
     // Topics whose names begin with "highwater." are reserved for the server. A trail's name needs
@@ -411,6 +446,19 @@ mod tests {
         for flags in [&["t."][..], &[".a"], &["t.a", "--set", "column.exclude.list=x"]] {
             assert!(plan(&[&["postgres://u@h/d", "--exclude-columns"], flags].concat()).is_err());
         }
+    }
+
+    #[test]
+    fn excluded_tables_are_spelled_as_tables_are_and_stay_excluded() {
+        let config = |url, tables, stored| {
+            json!(plan(&[url, "--exclude-tables", tables]).unwrap().config(stored).unwrap())
+        };
+        let first = config("postgres://u@h/d", "log_*,s.a", None);
+        assert_eq!(first[EXCLUDED_TABLES], r"public\.log_.*,s\.a");
+        let second = config("postgres://u@h/d", "b", Some(&first));
+        assert_eq!(second[EXCLUDED_TABLES], r"public\.log_.*,s\.a,public\.b");
+        assert_eq!(config("mysql://u@h/d", "a", None)[EXCLUDED_TABLES], r"d\.a");
+        assert!(config("oracle://u@h/d", "hr.a", None)["cdc.tables.exclude"].is_string());
     }
 
     #[test]

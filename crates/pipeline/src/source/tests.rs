@@ -27,6 +27,7 @@ pub(crate) fn plan(arguments: &[&str]) -> Result<Plan, CommandError> {
     let request = SourceRequest {
         url: arguments[0].to_owned(),
         tables: list("--tables"),
+        exclude_tables: list("--exclude-tables"),
         exclude_columns: list("--exclude-columns"),
         reveal_columns: list("--reveal-columns"),
         name: list("--name").pop(),

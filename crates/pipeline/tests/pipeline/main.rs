@@ -5,4 +5,5 @@
 mod cutover;
 mod fake;
 mod guided;
+mod lifecycle;
 mod start;

@@ -32,6 +32,9 @@ pub(crate) struct CaptureArguments {
     /// [default: all tables, or those of the earlier run]
     #[arg(long, value_delimiter = ',')]
     pub(crate) tables: Vec<String>,
+    /// Tables to leave out, spelled as for --tables. Tables that an earlier run excluded stay excluded.
+    #[arg(long, value_delimiter = ',', value_name = "TABLES", conflicts_with = "tables")]
+    pub(crate) exclude_tables: Vec<String>,
     /// Columns whose values never leave the source connector, as TABLE.COLUMN or, for every table,
     /// COLUMN, separated by commas. Key columns cannot be excluded. Not available for Oracle.
     /// Columns that an earlier run excluded stay excluded.

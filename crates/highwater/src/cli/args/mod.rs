@@ -8,6 +8,7 @@ pub(crate) mod history;
 mod login;
 mod offsets;
 pub(crate) mod oracle;
+pub(crate) mod pipeline;
 pub(crate) mod replicate;
 pub(crate) mod servicenow;
 mod topic;
@@ -28,6 +29,7 @@ use delivery::{DeadLettersCommand, WebhookCommand};
 use history::HistoryArguments;
 use login::LoginArguments;
 use oracle::OracleCommand;
+use pipeline::{PipelineCommand, RunArguments};
 use replicate::{ReplicateArguments, VerifyArguments};
 use servicenow::ServiceNowCommand;
 
@@ -85,6 +87,7 @@ Start with:
   highwater capture postgres://user@host/shop       capture a database and print its changes
   highwater replicate SOURCE_URL TARGET_URL         keep another database current
   highwater cutover SOURCE_URL TARGET_URL           move the applications to that database
+  highwater run shop.yaml                           run a pipeline file, with any number of destinations
 
 Or step by step:
   highwater server                                  run the server, on loopback
@@ -119,6 +122,16 @@ pub(crate) enum Command {
     /// Stop the writes to the source first. Waits for the target, sets sequences, copies large objects, checks
     /// foreign keys, refreshes statistics and verifies. Run it again after an interruption.
     Cutover(CutoverArguments),
+    /// Run a pipeline file in the foreground, with a server of its own.
+    ///
+    /// The server may use exactly the variables, paths and URLs that the file names. After a restart, a change
+    /// that needs consent is held, and the stored pipeline keeps running.
+    Run(RunArguments),
+    /// Plan, apply, inspect, verify or delete whole pipelines.
+    Pipeline {
+        #[command(subcommand)]
+        command: PipelineCommand,
+    },
     /// Run the server: log, worker, streams.
     Server(ServerFlags),
     /// Show the whole server on one screen: connectors, streams and disk use.

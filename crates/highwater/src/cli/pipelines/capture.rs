@@ -60,6 +60,7 @@ fn source(arguments: &CaptureArguments) -> Result<SourceRequest, CommandError> {
     let mut source = SourceRequest::default();
     source.url = arguments.database.clone();
     source.tables = arguments.tables.clone();
+    source.exclude_tables = arguments.exclude_tables.clone();
     source.exclude_columns = arguments.exclude_columns.clone();
     source.reveal_columns = arguments.reveal_columns.clone();
     source.name = arguments.name.clone();

@@ -1,12 +1,15 @@
 //! The commands on pipelines. They parse and print, and `highwater_pipeline` does the rest.
 //!
 //! `foreground` starts a server if none runs. `follow` prints a capture's changes, and `progress`
-//! prints a replication's state.
+//! prints a replication's state. `plans` prints a plan, and asks for consent.
 
 pub(super) mod capture;
 pub(super) mod cutover;
 mod follow;
 mod foreground;
+pub(super) mod pipeline;
+mod plans;
 mod progress;
 pub(super) mod replicate;
+pub(super) mod run;
 pub(super) mod verify;

@@ -63,6 +63,7 @@ fn source(arguments: &ReplicateArguments) -> Result<SourceRequest, CommandError>
     let mut source = SourceRequest::default();
     source.url = arguments.urls.source.clone();
     source.tables = arguments.tables.clone();
+    source.exclude_tables = arguments.exclude_tables.clone();
     source.exclude_columns = arguments.exclude_columns.clone();
     source.reveal_columns = arguments.reveal_columns.clone();
     source.name = arguments.name.clone();

@@ -7,7 +7,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use highwater_access::Session;
+use highwater_access::{Access, Principal, Session};
 use highwater_control::error::{CommandError, not_done};
 use highwater_control::operator::Operator;
 use highwater_control::server::{Server, refusal};
@@ -19,9 +19,17 @@ use super::Operations;
 /// The sender of a request that has passed the access check.
 pub(super) struct Caller {
     pub(super) operations: Arc<Operations>,
-    session: Session,
+    pub(super) session: Session,
     /// The request's credentials, which a server needs to forward a request to another one.
     authorization: Option<HeaderValue>,
+}
+
+impl Caller {
+    /// Returns the server itself, for the files that its operator has given it.
+    pub(super) fn server(operations: Arc<Operations>, access: &Arc<Access>) -> Self {
+        let session = Session::of_certificate(access, Principal::Server, i64::MAX);
+        Self { operations, session, authorization: None }
+    }
 }
 
 impl FromRequestParts<Arc<Operations>> for Caller {

@@ -1,25 +1,35 @@
 //! The REST routes of the operations on pipelines. `caller` gives an operation the rights of the
-//! request's sender, and the other modules are the routes.
+//! request's sender, and `platform` the state that no route exposes. `folder` applies the followed
+//! pipeline files, and the other modules are the routes.
 
 mod caller;
+mod folder;
+mod lifecycle;
 mod pipelines;
+mod platform;
 mod verify;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use highwater_access::Access;
 use highwater_control::error::{CommandError, Exit, not_done};
 use highwater_control::host::Host;
 use highwater_control::kind::Kinds;
+use highwater_control::operator::Operator;
+use highwater_control::server::Server;
 use highwater_http_sink::AllowedUrls;
 use highwater_kafka::Bootstrap;
 use highwater_worker::Worker;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
+use self::caller::{Caller, LocalApi};
 use super::Registry;
 use crate::settings::Settings;
+
+pub(crate) use lifecycle::TIME_LIMIT;
 
 const MAX_RUNNING: usize = 8;
 /// The stack of a process's main thread, on which the commands run the same operations.
@@ -61,8 +71,10 @@ impl Operations {
         }
     }
 
-    pub(super) fn router(self) -> Router {
-        pipelines::routes().merge(verify::routes()).with_state(Arc::new(self))
+    pub(super) fn router(self: &Arc<Self>) -> Router {
+        // One server makes all changes to whole pipelines, so that two cannot interleave.
+        let lifecycle = self.worker.forward_to_leader(lifecycle::routes());
+        pipelines::routes().merge(lifecycle).merge(verify::routes()).with_state(Arc::clone(self))
     }
 
     /// Runs an operation on a thread of its own, because it may block on files or hash many rows.
@@ -91,5 +103,25 @@ impl Operations {
         });
         spawned.map_err(|error| busy(format!("the server cannot start a thread: {error}")))?;
         receiver.await.map_err(|_| not_done("the operation panicked"))
+    }
+}
+
+/// The server as its own client, which needs no login.
+pub(crate) struct OwnClient(Caller);
+
+impl OwnClient {
+    pub(super) fn new(operations: Arc<Operations>, access: &Arc<Access>) -> Self {
+        Self(Caller::server(operations, access))
+    }
+
+    /// Returns the REST API with all rights.
+    pub(crate) fn api<'a>(&'a self, operator: &'a dyn Operator) -> impl Server + 'a {
+        LocalApi { caller: &self.0, operator }
+    }
+
+    /// Applies the pipeline files of the followed folder, until the future is dropped.
+    pub(super) async fn follow_folder(&self) -> std::convert::Infallible {
+        folder::follow(&self.0).await;
+        std::future::pending().await
     }
 }

@@ -18,10 +18,11 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
     [Action::Create, Action::Check, Action::Inspect].into_iter().fold(
         Router::new(),
         |router, action| {
-            router.route(
-                action.path(),
-                post(move |caller: Caller, body: Bytes| answer(caller, body, action)),
-            )
+            let methods = post(move |caller: Caller, body: Bytes| answer(caller, body, action));
+            match action {
+                Action::Create => router.route(action.path(), methods.get(super::lifecycle::list)),
+                _ => router.route(action.path(), methods),
+            }
         },
     )
 }
@@ -36,11 +37,11 @@ struct Answer<'a> {
 
 /// An error with the members of Kafka Connect's errors.
 #[derive(Serialize)]
-struct Failure<'a> {
-    error_code: u16,
-    message: &'a str,
+pub(super) struct Failure<'a> {
+    pub(super) error_code: u16,
+    pub(super) message: &'a str,
     #[serde(flatten)]
-    error: &'a CommandError,
+    pub(super) error: &'a CommandError,
 }
 
 async fn answer(caller: Caller, body: Bytes, action: Action) -> Response {
@@ -80,7 +81,7 @@ async fn perform(caller: Caller, body: &[u8], action: Action) -> Result<Outcome,
 
 /// Returns the HTTP status for a command's error. A database's refusal is not the caller's fault,
 /// so it never becomes 401, 403 or 404.
-fn status(error: &CommandError) -> StatusCode {
+pub(super) fn status(error: &CommandError) -> StatusCode {
     match (error.code.as_str(), error.exit) {
         (BUSY, _) => StatusCode::SERVICE_UNAVAILABLE,
         (NOT_DONE, _) => StatusCode::INTERNAL_SERVER_ERROR,

@@ -2,6 +2,7 @@
 //! `databases` as the two databases of a cut-over.
 
 mod databases;
+mod platform;
 mod server;
 mod target;
 
@@ -12,6 +13,7 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{Kinds, Marker, Rejected};
 use highwater_control::operator::Operator;
 use highwater_postgres::PostgresConnector;
+use highwater_sqlserver::SqlServerConnector;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
@@ -48,6 +50,9 @@ pub(crate) struct Stored {
 pub(crate) struct State {
     pub(crate) connectors: BTreeMap<String, Stored>,
     pub(crate) streams: BTreeMap<String, Value>,
+    /// The records of pipelines.
+    pub(crate) records: BTreeMap<String, Value>,
+    pub(crate) topics: Vec<String>,
     /// The `op` of each record.
     pub(crate) trail: Vec<&'static str>,
     /// The number of records that the target has.
@@ -121,6 +126,7 @@ impl World {
     pub(crate) fn kinds(&self) -> Kinds {
         let mut kinds = Kinds::default();
         kinds.add_source(Arc::new(PostgresConnector::new()));
+        kinds.add_source(Arc::new(SqlServerConnector::default()));
         kinds.add_target(self.clone());
         kinds
     }

@@ -1,6 +1,10 @@
 //! The routes that the operations use. Any other request fails the test.
 
 use async_trait::async_trait;
+use highwater_api::build;
+use highwater_api::edits::EditPlan;
+use highwater_api::overview::ServerOverview;
+use highwater_api::topics::ListedTopic;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
 use highwater_control::server::Server;
@@ -69,6 +73,7 @@ impl State {
                 let item = |(name, details)| json!({ "name": name, "details": details });
                 json!({ "response": { "items": self.streams.iter().map(item).collect::<Value>() } })
             }
+            ("DELETE", ["services", "v2", "stream", name]) => self.streams.remove(*name)?,
             (_, ["services", "v2", "stream", name]) => {
                 if method == "POST" {
                     assert!(self.streams.insert((*name).to_owned(), body.clone()).is_none());
@@ -108,6 +113,7 @@ impl State {
                 "partition": { "kafka_topic": stored.config["topics"], "kafka_partition": 0 },
                 "offset": { "kafka_offset": self.applied },
             }] }),
+            ("DELETE", "offsets") => Value::Null,
             ("PUT", "config") => {
                 stored.config = body.clone();
                 stored.starts += u32::from(stored.is_running);
@@ -141,7 +147,12 @@ impl State {
                 json!({ "request": "1", "tables": body["tables"] })
             }
             ("POST", ["connectors", name, "offsets", "plan"]) => self.move_to_end(name),
-            ("GET", ["topics"]) => json!({ "topics": [] }),
+            ("POST", ["connectors", _, "config", "plan"]) => json!(EditPlan::default()),
+            ("GET", ["overview", "granted"]) => json!(ServerOverview::default()),
+            ("GET", ["topics"]) => {
+                let topics = self.topics.iter().map(|it| build!(ListedTopic { name: it.clone() }));
+                json!({ "topics": Vec::from_iter(topics) })
+            }
             ("GET", ["topics", topic, "records"]) => self.first_record(topic, query),
             _ => panic!("unexpected request {method} {route:?}"),
         }

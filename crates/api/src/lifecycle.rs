@@ -1,0 +1,196 @@
+//! Pipelines as a whole: their list, the plans of their changes, and their files.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::open_enum::open_enum;
+use crate::overview::Condition;
+
+/// A pipeline file to plan or to apply.
+// It has no `Debug`, because it can hold secrets.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct FileRequest {
+    /// The file's content, in YAML or JSON.
+    pub text: String,
+    /// The file's absolute path, for messages and as the base of relative paths. It is not opened.
+    pub path: String,
+    /// The `hash` of the plan to which the caller consents.
+    pub approve: Option<String>,
+    /// Whether the caller consents to any plan.
+    pub yes: bool,
+    /// Whether to do nothing if this file was the last one applied, so that later edits of the
+    /// connectors stay. A change that lacks consent is then recorded as held.
+    pub unattended: bool,
+}
+
+/// A request to delete a pipeline. Without consent, the answer has only the plan.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeleteRequest {
+    /// The `hash` of the plan to which the caller consents.
+    pub approve: Option<String>,
+    /// Whether the caller consents to any plan.
+    pub yes: bool,
+    /// Whether to continue if the source cannot be cleaned up. The notes then have the SQL.
+    pub force: bool,
+}
+
+open_enum! {
+    /// The kinds of step in a plan.
+    Effect {
+        /// A source or a destination is created.
+        Create = "create",
+        /// Settings change.
+        Change = "change",
+        /// Tables are read from the source.
+        Read = "read",
+        /// A column is no longer sent.
+        Hide = "hide",
+        /// Hidden values are sent.
+        Reveal = "reveal",
+        /// A destination or a table is no longer updated.
+        Stop = "stop",
+        /// Something is deleted.
+        Delete = "delete",
+    }
+}
+
+impl Effect {
+    /// Returns true if a step of this kind runs only with the caller's consent.
+    pub const fn needs_consent(&self) -> bool {
+        !matches!(self, Self::Create | Self::Change | Self::Read | Self::Hide)
+    }
+}
+
+/// One step of a plan.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PlanStep {
+    /// Its kind.
+    pub effect: Effect,
+    /// The connector or stream that it concerns.
+    pub part: String,
+    /// The tables, columns, settings or topics that it concerns.
+    pub names: Vec<String>,
+    /// The step in plain words.
+    pub sentence: String,
+}
+
+open_enum! {
+    /// The result of a request with a plan.
+    PlanState {
+        /// The plan has not run, because it was only asked for or lacks consent.
+        Planned = "planned",
+        /// The pipeline is as the file describes it.
+        Unchanged = "unchanged",
+        /// The plan has run.
+        Applied = "applied",
+    }
+}
+
+/// A plan, and whether it has run.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PipelinePlan {
+    /// The pipeline's name.
+    pub name: String,
+    /// Whether the plan has run.
+    pub state: PlanState,
+    /// The steps.
+    pub steps: Vec<PlanStep>,
+    /// Whether a step reveals values, stops updates or deletes something.
+    pub needs_consent: bool,
+    /// The identity of the steps that need consent.
+    pub hash: String,
+    /// The notes and warnings, as the command prints them.
+    pub notes: Vec<String>,
+}
+
+open_enum! {
+    /// The progress of the last change to a pipeline.
+    Phase {
+        /// No file has been applied to its connectors.
+        Adopted = "adopted",
+        /// Its creation is running, or was interrupted.
+        Creating = "creating",
+        /// A change is running, or was interrupted.
+        Changing = "changing",
+        /// The last change is complete.
+        Applied = "applied",
+        /// Its deletion is running, or was interrupted.
+        Deleting = "deleting",
+    }
+}
+
+/// The pipelines whose sources the user may describe.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PipelineList {
+    /// The pipelines, by name.
+    pub pipelines: Vec<PipelineStatus>,
+}
+
+/// A source with its destinations.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PipelineStatus {
+    /// Its name, which is also that of its source connector.
+    pub name: String,
+    /// The progress of its last change.
+    pub phase: Phase,
+    /// The worst condition among its parts.
+    pub condition: Condition,
+    /// The reason why it is not running well.
+    pub sentence: Option<String>,
+    /// The file that was last applied.
+    pub file: Option<String>,
+    /// The steps of a file's change that wait for consent.
+    pub held: Vec<PlanStep>,
+    /// The source. Null if its connector was deleted.
+    pub source: Option<PartStatus>,
+    /// The destinations.
+    pub destinations: Vec<PartStatus>,
+}
+
+/// A pipeline's source, or one of its destinations.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PartStatus {
+    /// Its name in the pipeline's file.
+    pub name: String,
+    /// The name of its connector or stream.
+    pub part: String,
+    /// `source`, `copy`, `webhook`, `stream` or `sink`.
+    pub kind: String,
+    /// Its address, without secrets.
+    pub place: Option<String>,
+    /// Its state, as in the overview.
+    pub state: String,
+    /// Its own tables. Empty means all.
+    pub tables: Vec<String>,
+    /// The tables that it leaves out.
+    pub exclude_tables: Vec<String>,
+    /// The columns that it leaves out.
+    pub exclude_columns: Vec<String>,
+}
+
+/// A pipeline as a file.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PipelineFile {
+    /// The file's content, in YAML. Stored secrets are masked.
+    pub text: String,
+}
+
+/// The result of pausing or resuming a pipeline.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Steered {
+    /// The connectors whose state was changed.
+    pub connectors: Vec<String>,
+    /// The connectors that were left alone, because an operator or a cut-over has stopped them.
+    pub stopped: Vec<String>,
+}

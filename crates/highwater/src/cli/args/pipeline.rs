@@ -1,0 +1,84 @@
+//! The arguments of `highwater run` and `highwater pipeline`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use crate::settings::ServerFlags;
+
+const EXAMPLE: &str = "\
+A pipeline file:
+  name: shop
+  source:
+    url: postgres://app@db1/shop
+    password: ${env:SHOP_PASSWORD}
+    tables: [orders, customers]
+  destinations:
+    replica: {url: \"postgres://app@db2/shop\"}
+    app: {stream: {}}";
+
+/// The arguments of `highwater run`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLE)]
+pub(crate) struct RunArguments {
+    /// The pipeline file, in YAML or JSON.
+    pub(crate) file: PathBuf,
+    /// Consent to a change that reveals hidden values, stops updates or deletes something.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    #[command(flatten, next_help_heading = "Server")]
+    pub(crate) server: ServerFlags,
+}
+
+/// The name of a pipeline, which is optional if the server has only one.
+#[derive(Debug, Args)]
+pub(crate) struct PipelineName {
+    /// The pipeline. [default: the server's only one]
+    pub(crate) name: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PipelineCommand {
+    /// Check a pipeline file, and say what it would read, reveal, stop updating or delete.
+    #[command(after_help = EXAMPLE)]
+    Plan {
+        /// The pipeline file, or - for standard input.
+        file: PathBuf,
+    },
+    /// Create or change a pipeline from its file. Run it again after an interruption.
+    ///
+    /// Asks before it reveals hidden values, stops updates or deletes something.
+    #[command(after_help = EXAMPLE)]
+    Apply {
+        /// The pipeline file, or - for standard input.
+        file: PathBuf,
+        /// Consent without being asked.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// List the pipelines, including those of capture, replicate and connector files.
+    List,
+    /// Show a pipeline's source and destinations.
+    Show(PipelineName),
+    /// Print a pipeline as a file, without its secrets.
+    Export(PipelineName),
+    /// Pause a pipeline's source and sinks.
+    Pause(PipelineName),
+    /// Resume a paused pipeline.
+    Resume(PipelineName),
+    /// Compare each copy with the source. Exit code 1 if one differs or could not be compared.
+    Verify(PipelineName),
+    /// Remove a pipeline with its connectors, streams, topics, slot and publication. Copied data stays.
+    Delete {
+        #[command(flatten)]
+        pipeline: PipelineName,
+        /// Consent without being asked.
+        #[arg(long)]
+        yes: bool,
+        /// Continue if the source cannot be cleaned up, and print the SQL that remains to be run.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Print the JSON Schema of pipeline files, for an editor; needs no server.
+    Schema,
+}

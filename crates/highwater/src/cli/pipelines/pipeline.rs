@@ -1,0 +1,165 @@
+//! `highwater pipeline`: the commands on whole pipelines.
+
+use highwater_api::build;
+use highwater_api::lifecycle::{
+    DeleteRequest, PartStatus, PipelineFile, PipelineList, PipelinePlan, PipelineStatus, Steered,
+};
+use highwater_control::error::{CommandError, Exit, OUTPUT_CLOSED};
+use highwater_control::server::{Server, fetch, post, url_flag};
+use highwater_control::text::{columns, facts, or_dash, safe, shell_word};
+use highwater_pipeline::file::JSON_SCHEMA;
+use highwater_pipeline::lifecycle::{self, NOT_FOUND, PIPELINES, route};
+use serde_json::json;
+
+use super::plans;
+use crate::cli::api::Api;
+use crate::cli::args::Cli;
+use crate::cli::args::pipeline::{PipelineCommand, PipelineName};
+use crate::cli::terminal::Terminal;
+use crate::output::{self, Output, Report};
+use crate::server::TIME_LIMIT;
+
+pub(crate) async fn run(cli: &Cli, command: &PipelineCommand) -> Result<(), CommandError> {
+    let mut api = Api::of(cli)?;
+    // The server ends a change at this limit, and says why.
+    api.response_timeout += TIME_LIMIT;
+    Box::pin(perform(&api, cli.output, command)).await.map_err(|error| match error.code.as_str() {
+        "PATH_UNKNOWN" | "METHOD_NOT_ALLOWED" => {
+            error.remedy("upgrade the server: it has no routes for whole pipelines")
+        }
+        _ => error,
+    })
+}
+
+async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result<(), CommandError> {
+    let terminal = Terminal(format);
+    let report = match command {
+        PipelineCommand::Schema => return Ok(output::line(JSON_SCHEMA.trim_end())?),
+        PipelineCommand::Plan { file } => {
+            let (request, _) = plans::read_file(file)?;
+            let plan: PipelinePlan = post(api, &format!("{PIPELINES}/plan"), &request).await?;
+            plans::print_notes(&plan, &[]);
+            let consent =
+                if plan.needs_consent { "\nThe steps marked with ! need consent." } else { "" };
+            Report::new(json!(plan), plans::text(&plan) + consent)
+        }
+        PipelineCommand::Apply { file, yes } => {
+            let (mut request, _) = plans::read_file(file)?;
+            request.yes = *yes;
+            return conclude(format, &plans::apply(api, &terminal, &request).await?);
+        }
+        PipelineCommand::Delete { pipeline, yes, force } => {
+            let path = route(&name_of(api, pipeline).await?, "delete");
+            let request = build!(DeleteRequest { yes: *yes, force: *force });
+            let approved = |hash| build!(DeleteRequest { approve: Some(hash), force: *force });
+            return conclude(
+                format,
+                &plans::confirmed(api, &terminal, &path, &request, approved).await?,
+            );
+        }
+        PipelineCommand::List => list(&fetch(api, PIPELINES).await?),
+        PipelineCommand::Show(pipeline) => {
+            let status = fetch(api, &route(&name_of(api, pipeline).await?, "status")).await?;
+            Report::new(json!(status), show(api, &status))
+        }
+        PipelineCommand::Export(pipeline) => {
+            let file: PipelineFile =
+                fetch(api, &route(&name_of(api, pipeline).await?, "file")).await?;
+            Report::new(json!(file), file.text.trim_end())
+        }
+        PipelineCommand::Pause(pipeline) => steer(api, pipeline, "pause").await?,
+        PipelineCommand::Resume(pipeline) => steer(api, pipeline, "resume").await?,
+        PipelineCommand::Verify(pipeline) => {
+            let verified = lifecycle::verify(api, &name_of(api, pipeline).await?).await?;
+            // A reader that has gone away must not turn a difference into exit code 0.
+            return match output::result(format, &verified.json(), &verified.text())
+                .map_err(CommandError::from)
+            {
+                Err(error) if error.code != OUTPUT_CLOSED => Err(error),
+                _ => verified.outcome(),
+            };
+        }
+    };
+    Ok(report.print(format)?)
+}
+
+fn conclude(format: Output, plan: &PipelinePlan) -> Result<(), CommandError> {
+    if format == Output::Json {
+        output::json(&json!(plan))?;
+    }
+    plans::require_done(plan)
+}
+
+/// Returns the given name, or that of the server's only pipeline.
+async fn name_of(api: &Api, given: &PipelineName) -> Result<String, CommandError> {
+    if let Some(name) = &given.name {
+        return Ok(name.clone());
+    }
+    let list: PipelineList = fetch(api, PIPELINES).await?;
+    let names: Vec<_> = list.pipelines.iter().map(|pipeline| shell_word(&pipeline.name)).collect();
+    match &list.pipelines[..] {
+        [only] => Ok(only.name.clone()),
+        [] => Err(CommandError::unchanged(Exit::NotFound, NOT_FOUND, "the server has no pipeline")
+            .remedy("highwater pipeline apply FILE")),
+        _ => Err(CommandError::usage("the server has several pipelines")
+            .remedy(format!("name one of {}", safe(names.join(", "))))),
+    }
+}
+
+async fn steer(api: &Api, pipeline: &PipelineName, action: &str) -> Result<Report, CommandError> {
+    let name = name_of(api, pipeline).await?;
+    let steered: Steered = post(api, &route(&name, action), &json!({})).await?;
+    let mut text = match action {
+        "pause" => format!(
+            "Pausing pipeline {name}. Its source must keep the changes until you resume it."
+        ),
+        _ => format!("Resuming pipeline {name}."),
+    };
+    for connector in &steered.stopped {
+        let command =
+            format!("highwater connector resume {}{}", shell_word(connector), url_flag(api));
+        text += &format!("\nConnector {} stays stopped. To start it: {command}", safe(connector));
+    }
+    Ok(Report::new(json!(steered), text))
+}
+
+fn list(list: &PipelineList) -> Report {
+    let row = |pipeline: &PipelineStatus| {
+        let names: Vec<_> = pipeline.destinations.iter().map(|it| it.name.as_str()).collect();
+        let source = pipeline.source.as_ref().and_then(|source| source.place.clone());
+        let cells =
+            [&pipeline.name, &pipeline.condition.to_string(), &or_dash(&source), &names.join(", ")];
+        cells.into_iter().chain(&pipeline.sentence).map(safe).collect()
+    };
+    let rows: Vec<_> = list.pipelines.iter().map(row).collect();
+    let empty = "no pipelines; create one with `highwater pipeline apply FILE`";
+    Report::new(
+        json!(list),
+        output::table(&["PIPELINE", "STATE", "SOURCE", "DESTINATIONS", ""], &rows, empty),
+    )
+}
+
+/// Formats a pipeline with its parts.
+pub(super) fn show(api: &dyn Server, pipeline: &PipelineStatus) -> String {
+    let reason = pipeline.sentence.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    let mut lines = vec![
+        ("pipeline", safe(&pipeline.name)),
+        ("state", safe(format!("{}{reason}", pipeline.condition))),
+    ];
+    lines.extend(pipeline.file.iter().map(|file| ("file", safe(file))));
+    lines.extend(pipeline.held.iter().map(|step| ("held", safe(&step.sentence))));
+    lines.push(("status", format!("highwater status{}", url_flag(api))));
+    let row = |part: &PartStatus| {
+        let tables = if part.tables.is_empty() { "all".to_owned() } else { part.tables.join(", ") };
+        let left_out = [&part.exclude_tables[..], &part.exclude_columns].concat().join(", ");
+        let tables =
+            if left_out.is_empty() { tables } else { format!("{tables} without {left_out}") };
+        [&part.name, &part.kind, &part.state, &or_dash(&part.place), &tables].map(safe).to_vec()
+    };
+    let rows: Vec<_> = pipeline.source.iter().chain(&pipeline.destinations).map(row).collect();
+    format!(
+        "{}\n\n{}",
+        facts(&lines),
+        columns(&["PART", "KIND", "STATE", "PLACE", "TABLES"], &rows)
+    )
+}

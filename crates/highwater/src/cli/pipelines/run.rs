@@ -1,0 +1,161 @@
+//! `highwater run`: a server in the foreground that runs one pipeline file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use highwater_api::lifecycle::{FileRequest, Phase, PipelineStatus, PlanState};
+use highwater_connector::AllowedPaths;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::host::{ALLOWED_ENV, ALLOWED_PATHS, Permission};
+use highwater_control::operator::Operator as _;
+use highwater_control::server::{Server, fetch, url_flag};
+use highwater_control::text::{safe, shell_word};
+use highwater_pipeline::file::{PipelineSpec, References};
+use highwater_pipeline::lifecycle::route;
+use highwater_worker::SecretProviders;
+
+use super::{pipeline, plans};
+use crate::cli::args::Cli;
+use crate::cli::args::pipeline::RunArguments;
+use crate::cli::terminal::Terminal;
+use crate::output;
+use crate::server::{self, Registry};
+use crate::settings;
+
+/// The file in the data folder that lists what the stored pipeline needs. It is disposable.
+const NEEDS_FILE: &str = "pipeline-needs.json";
+
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The first and the longest pause before a change that has failed is tried again.
+const FIRST_RETRY: Duration = Duration::from_secs(30);
+const LAST_RETRY: Duration = Duration::from_mins(30);
+
+pub(crate) async fn run(
+    cli: &Cli,
+    arguments: &RunArguments,
+    registry: &Registry,
+) -> Result<(), CommandError> {
+    let terminal = Terminal(cli.output);
+    let (mut request, spec) = plans::read_file(&arguments.file)?;
+    (request.yes, request.unattended) = (arguments.yes, true);
+    let needs = needs(&spec, registry);
+    let mut flags = arguments.server.clone();
+    let settings = settings::load(&flags)?;
+    let needs_file = settings.apache.is_none().then(|| settings.data_dir.join(NEEDS_FILE));
+    // A change may be held, and the stored pipeline must keep running meanwhile.
+    let earlier = needs_file
+        .as_ref()
+        .and_then(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok());
+    flags.also_allowed = earlier.iter().chain([&needs]).flat_map(permissions).collect();
+    if flags.check {
+        return server::run(&flags, registry).await;
+    }
+    for folder in &needs.folders {
+        std::fs::create_dir_all(folder).map_err(|error| {
+            CommandError::usage(format!(
+                "the folder {} cannot be created: {error}",
+                folder.display()
+            ))
+        })?;
+    }
+    let work = async |client: &server::OwnClient| {
+        let api = client.api(&terminal);
+        let remember = || needs_file.iter().for_each(|file| remember(file, &needs));
+        let is_done = start(&api, &terminal, &request, spec.name(), &remember).await?;
+        let status: PipelineStatus = fetch(&api, &route(spec.name(), "status")).await?;
+        let note = "Ctrl-C stops the server. The source must keep the changes until you run this command again.";
+        terminal.print(&format!("\n{}\n\n{note}", pipeline::show(&api, &status)))?;
+        let retrying = async {
+            let mut pause = FIRST_RETRY;
+            let mut is_done = is_done;
+            while !is_done {
+                tokio::time::sleep(pause).await;
+                // The pauses grow, so that a wrong password does not lock its account (rule R8).
+                pause = (pause * 2).min(LAST_RETRY);
+                is_done =
+                    start(&api, &terminal, &request, spec.name(), &remember).await.unwrap_or(true);
+            }
+        };
+        tokio::join!(retrying, supervise(&api, spec.name()));
+        Ok(())
+    };
+    if flags.log_level.is_none() && flags.config.is_none() {
+        flags.log_level = Some("warn".to_owned());
+    }
+    Box::pin(server::run_within(&flags, registry, work)).await
+}
+
+/// Applies the file. Returns false if that failed, but an earlier version of the pipeline runs.
+async fn start(
+    api: &dyn Server,
+    terminal: &Terminal,
+    request: &FileRequest,
+    name: &str,
+    remember: &dyn Fn(),
+) -> Result<bool, CommandError> {
+    match plans::apply(api, terminal, request).await {
+        Ok(plan) if plan.state == PlanState::Planned => terminal.warn(&format!(
+            "the change is held, and the stored pipeline keeps running. To consent: highwater pipeline apply {} --yes{}",
+            shell_word(&request.path),
+            url_flag(api)
+        )),
+        Ok(_) => remember(),
+        Err(error) => {
+            let status = fetch::<PipelineStatus>(api, &route(name, "status")).await;
+            if !status.is_ok_and(|status| matches!(status.phase, Phase::Adopted | Phase::Applied | Phase::Changing)) {
+                return Err(if error.code == highwater_pipeline::file::MISTAKE { error.exit(Exit::Usage) } else { error });
+            }
+            output::note(&error.text());
+            terminal.warn("the file is not applied yet, and the stored pipeline keeps running");
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Prints each change of the pipeline's condition. Never returns.
+async fn supervise(api: &dyn Server, name: &str) {
+    let mut printed = String::new();
+    loop {
+        tokio::time::sleep(STATUS_INTERVAL).await;
+        let line = match fetch::<PipelineStatus>(api, &route(name, "status")).await {
+            Ok(status) => format!(
+                "{}{}",
+                status.condition,
+                status.sentence.map(|it| format!(": {it}")).unwrap_or_default()
+            ),
+            Err(error) => error.what,
+        };
+        if printed != line {
+            output::note(&safe(format!("pipeline {name}: {line}")));
+            printed = line;
+        }
+    }
+}
+
+/// Returns the variables, paths and URLs that a file names.
+fn needs(spec: &PipelineSpec, registry: &Registry) -> References {
+    let mut needs = spec.references();
+    let paths = AllowedPaths::new(ALLOWED_PATHS, needs.paths.clone());
+    let secrets = SecretProviders::new(paths, ALLOWED_ENV, needs.variables.clone());
+    let resolve = |url: &str| {
+        secrets.reveal(&BTreeMap::from([(String::new(), url.to_owned())])).ok()?.remove("")
+    };
+    spec.add_places(&mut needs, &registry.kinds, &resolve);
+    needs
+}
+
+fn permissions(needs: &References) -> Vec<Permission> {
+    let paths = needs.paths.iter().chain(&needs.folders).cloned().map(Permission::Folder);
+    // The names live as long as the server.
+    let variables = needs.variables.iter().map(|name| Permission::Variable(name.clone().leak()));
+    paths.chain(variables).chain(needs.urls.iter().cloned().map(Permission::Url)).collect()
+}
+
+fn remember(file: &Path, needs: &References) {
+    if let Err(error) = std::fs::write(file, serde_json::json!(needs).to_string()) {
+        output::note(&format!("warning  {} cannot be written: {error}", file.display()));
+    }
+}

@@ -1,0 +1,165 @@
+//! The routes that list, plan, apply, export, pause, resume and delete whole pipelines.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use highwater_access::{Operation, Resource};
+use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
+use highwater_control::error::{CommandError, Exit, within};
+use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Operations;
+use super::caller::{Caller, LocalApi};
+use super::pipelines::{Failure, status};
+use super::platform::LocalPlatform;
+
+/// The time for one request. A new replication slot waits for open transactions.
+pub(crate) const TIME_LIMIT: Duration = Duration::from_mins(30);
+
+const NOT_ALLOWED: &str = "HTTP_NOT_ALLOWED";
+
+pub(super) fn routes() -> Router<Arc<Operations>> {
+    Router::new()
+        .route("/highwater/v1/pipelines/plan", post(plan))
+        .route("/highwater/v1/pipelines/apply", post(apply))
+        .route("/highwater/v1/pipelines/{pipeline}/status", get(show))
+        .route("/highwater/v1/pipelines/{pipeline}/file", get(export))
+        .route("/highwater/v1/pipelines/{pipeline}/pause", post(pause))
+        .route("/highwater/v1/pipelines/{pipeline}/resume", post(resume))
+        .route("/highwater/v1/pipelines/{pipeline}/delete", post(delete))
+}
+
+pub(super) async fn list(caller: Caller) -> Response {
+    respond(perform(caller, async |context| lifecycle::list(context).await).await)
+}
+
+async fn show(caller: Caller, Path(name): Path<String>) -> Response {
+    respond(perform(caller, async move |context| lifecycle::show(context, &name).await).await)
+}
+
+async fn export(caller: Caller, Path(name): Path<String>) -> Response {
+    respond(perform(caller, async move |context| lifecycle::export(context, &name).await).await)
+}
+
+async fn pause(caller: Caller, Path(name): Path<String>) -> Response {
+    respond(perform(caller, async move |context| lifecycle::pause(context, &name).await).await)
+}
+
+async fn resume(caller: Caller, Path(name): Path<String>) -> Response {
+    respond(perform(caller, async move |context| lifecycle::resume(context, &name).await).await)
+}
+
+async fn plan(caller: Caller, body: Bytes) -> Response {
+    let work = async move |context: Context<'_>| lifecycle::plan(context, &parsed(&body)?).await;
+    respond_with_plan(caller, work).await
+}
+
+async fn apply(caller: Caller, body: Bytes) -> Response {
+    let work = async move |context: Context<'_>| {
+        lifecycle::apply(context, &parsed::<FileRequest>(&body)?).await
+    };
+    respond_with_plan(caller, work).await
+}
+
+async fn delete(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
+    let work = async move |context: Context<'_>| {
+        lifecycle::delete(context, &name, &parsed::<DeleteRequest>(&body)?).await
+    };
+    respond_with_plan(caller, work).await
+}
+
+fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, CommandError> {
+    serde_json::from_slice(body).map_err(|error| {
+        // The parser's own message can quote a value, which may be a password.
+        let what =
+            format!("the body is invalid at line {} column {}", error.line(), error.column());
+        CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what)
+            .remedy("send the members that /openapi.json lists for this route")
+    })
+}
+
+/// Fails unless the caller may take every step that a plan can have, so that none stops halfway.
+fn authorise(caller: &Caller) -> Result<(), CommandError> {
+    let changes =
+        [Operation::Create, Operation::Delete, Operation::AlterConfigs, Operation::DescribeConfigs];
+    let allows = |operation, resource| caller.session.allows(operation, resource);
+    let on_all = |operation| {
+        allows(operation, Resource::Connector("*")) && allows(operation, Resource::Stream("*"))
+    };
+    if changes.into_iter().all(on_all)
+        && allows(Operation::Alter, Resource::Connector("*"))
+        && allows(Operation::Delete, Resource::Topic("*"))
+    {
+        return Ok(());
+    }
+    let what = "changing a pipeline needs the rights to change all connectors, streams and topics";
+    Err(CommandError::unchanged(Exit::Denied, NOT_ALLOWED, what)
+        .remedy("ask an administrator for the role: highwater user change NAME --role admin"))
+}
+
+async fn respond_with_plan(
+    caller: Caller,
+    work: impl AsyncFnOnce(Context<'_>) -> Result<PipelinePlan, CommandError> + Send + 'static,
+) -> Response {
+    if let Err(error) = authorise(&caller) {
+        return refusal(&error);
+    }
+    let finish = |mut plan: PipelinePlan, notes: Vec<String>, platform: &LocalPlatform<'_>| {
+        plan.notes = notes.iter().map(|note| platform.redact(note)).collect();
+        plan
+    };
+    respond(perform_and(caller, work, finish).await)
+}
+
+async fn perform<T: Send + 'static>(
+    caller: Caller,
+    work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
+) -> Result<T, CommandError> {
+    perform_and(caller, work, |answer, _, _| answer).await
+}
+
+/// Runs an operation with the caller's rights. `finish` adds the operation's notes to its answer.
+async fn perform_and<T: Send + 'static>(
+    caller: Caller,
+    work: impl AsyncFnOnce(Context<'_>) -> Result<T, CommandError> + Send + 'static,
+    finish: fn(T, Vec<String>, &LocalPlatform<'_>) -> T,
+) -> Result<T, CommandError> {
+    let operations = Arc::clone(&caller.operations);
+    let run = async move || {
+        let (notes, platform) = (Notes::default(), LocalPlatform::new(&caller));
+        let api = LocalApi { caller: &caller, operator: &notes };
+        let Operations { kinds, host, .. } = &*caller.operations;
+        let context = Context::new(&api, &platform, kinds, &host.allowed_paths);
+        match within(TIME_LIMIT, work(context)).await {
+            Ok(answer) => Ok(finish(answer, notes.take(), &platform)),
+            Err(mut error) => {
+                error.what = platform.redact(&error.what);
+                error.remedy = platform.redact(&error.remedy);
+                Err(error)
+            }
+        }
+    };
+    operations.run(run).await.flatten()
+}
+
+fn respond(result: Result<impl Serialize, CommandError>) -> Response {
+    result.map_or_else(|error| refusal(&error), |answer| Json(answer).into_response())
+}
+
+fn refusal(error: &CommandError) -> Response {
+    let status = match error.code.as_str() {
+        NOT_FOUND => StatusCode::NOT_FOUND,
+        NOT_ALLOWED => StatusCode::FORBIDDEN,
+        _ => status(error),
+    };
+    (status, Json(Failure { error_code: status.as_u16(), message: &error.what, error }))
+        .into_response()
+}

@@ -1,0 +1,104 @@
+//! Gives the operations on whole pipelines the parts of the server that no route exposes.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use async_trait::async_trait;
+use highwater_access::{Operation, Resource};
+use highwater_api::build;
+use highwater_connector::Problem;
+use highwater_control::cluster::change_failure;
+use highwater_control::error::{CommandError, not_done};
+use highwater_control::kind::Settings;
+use highwater_control::text::plain;
+use highwater_pipeline::lifecycle::{Platform, StoredConnector};
+use highwater_worker::{ConnectorSummary, ResolvedSettings};
+use serde_json::Value;
+
+use super::caller::Caller;
+
+/// This server, as one caller may see it.
+pub(super) struct LocalPlatform<'a> {
+    caller: &'a Caller,
+    /// Everything that was resolved, so that no answer repeats it.
+    resolved: RefCell<Vec<ResolvedSettings>>,
+}
+
+impl<'a> LocalPlatform<'a> {
+    pub(super) fn new(caller: &'a Caller) -> Self {
+        Self { caller, resolved: RefCell::default() }
+    }
+
+    /// Returns a text without the values of the references that were resolved.
+    pub(super) fn redact(&self, text: &str) -> String {
+        self.resolved.borrow().iter().fold(text.to_owned(), |text, secrets| secrets.redact(&text))
+    }
+
+    fn shows(&self, connector: &str) -> bool {
+        self.caller.session.allows(Operation::DescribeConfigs, Resource::Connector(connector))
+    }
+
+    fn connector(&self, summary: ConnectorSummary) -> Option<StoredConnector> {
+        let settings = self.caller.operations.worker.stored_settings(&summary.name)?;
+        let ConnectorSummary { name, status, class, dead_letter_topic, mut topics, .. } = summary;
+        topics.auxiliary.extend(dead_letter_topic);
+        Some(build!(StoredConnector {
+            name,
+            is_source: status["type"] == "source",
+            class: class.unwrap_or_default(),
+            config: settings.stored,
+            shown: settings.shown,
+            state: plain(&status["connector"]["state"]),
+            routing: topics.routing,
+            active_topics: topics.active,
+            auxiliary_topics: topics.auxiliary,
+            group: topics.group,
+        }))
+    }
+}
+
+#[async_trait(?Send)]
+impl Platform for LocalPlatform<'_> {
+    fn connectors(&self) -> Vec<StoredConnector> {
+        let all = self.caller.operations.worker.summaries().into_iter();
+        all.filter(|it| self.shows(&it.name)).filter_map(|it| self.connector(it)).collect()
+    }
+
+    fn records(&self) -> BTreeMap<String, Value> {
+        let mut records = self.caller.operations.worker.pipeline_records();
+        records.retain(|name, _| self.shows(name));
+        records
+    }
+
+    async fn store(&self, name: &str, record: Option<Value>) -> Result<(), CommandError> {
+        let stored = self.caller.operations.worker.store_pipeline(name, record.as_ref()).await;
+        stored.map_err(|cause| not_done(format!("the pipeline's state was not stored: {cause}")))
+    }
+
+    fn resolve(&self, settings: &Settings) -> Result<Settings, Vec<Problem>> {
+        let resolved = self.caller.operations.worker.resolve_references(settings)?;
+        let settings = resolved.settings.clone();
+        self.resolved.borrow_mut().push(resolved);
+        Ok(settings)
+    }
+
+    fn complete_stream(&self, definition: &Value) -> Result<Value, String> {
+        highwater_streams::complete_definition(definition)
+    }
+
+    fn follows(&self, path: &str) -> bool {
+        let files = self.caller.operations.worker.followed_files();
+        files.is_some_and(|files| files.contains_key(Path::new(path)))
+    }
+
+    async fn delete_topic(&self, topic: &str) -> Result<(), CommandError> {
+        let deleted = self.caller.operations.host.cluster().admin.delete_topic(topic).await;
+        deleted.map(drop).map_err(|error| change_failure(&error, "highwater topic list"))
+    }
+
+    async fn delete_group(&self, group: &str) -> Result<(), CommandError> {
+        let deleted = self.caller.operations.host.cluster().admin.delete_group(group).await;
+        deleted.map(drop).map_err(|error| change_failure(&error, "highwater status"))
+    }
+}

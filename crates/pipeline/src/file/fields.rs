@@ -1,0 +1,289 @@
+//! Reads the members of a pipeline file from its tree.
+
+use std::collections::BTreeMap;
+
+use highwater_connector::{nearest, url_passwords};
+use highwater_control::kind::SchemaLevel;
+use serde_json::{Map, Value};
+
+use super::tree::{Content, Node};
+use super::{DestinationSpec, Mistake, PartSpec, PipelineSpec, Selection, Text};
+
+pub(super) const PIPELINE_KEYS: &[&str] = &["$schema", "name", "source", "destinations"];
+pub(super) const SOURCE_KEYS: &[&str] =
+    &["url", "password", "tables", "exclude_tables", "exclude_columns", "settings"];
+/// The keys that a destination has besides those of a source.
+pub(super) const DESTINATION_KEYS: &[&str] =
+    &["name", "schema", "overwrite", "audit", "mode", "secret", "stream"];
+
+/// Words that people write for a key.
+const SYNONYMS: &[(&str, &str)] = &[
+    ("sinks", "destinations"),
+    ("targets", "destinations"),
+    ("uri", "url"),
+    ("include_tables", "tables"),
+    ("config", "settings"),
+    ("options", "settings"),
+];
+
+const MAX_DESTINATIONS: usize = 100;
+const MAX_LIST_ENTRIES: usize = 10_000;
+const MAX_SHOWN_KEY: usize = 60;
+
+type Result<T> = std::result::Result<T, Mistake>;
+
+/// Returns a key for a message. A key with other characters may be a misplaced URL or password.
+pub(super) fn shown(key: &str) -> &str {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "_-.$".contains(letter);
+    let end = key.find(|letter| !is_plain(letter)).unwrap_or(key.len());
+    &key[..key.floor_char_boundary(end.min(MAX_SHOWN_KEY))]
+}
+
+/// The members of a mapping that have not been read yet.
+struct Members(BTreeMap<String, Node>);
+
+impl Members {
+    fn of(node: Node, subject: &str, known: &[&str]) -> Result<Self> {
+        let members = mapping(node, subject)?;
+        match members.iter().find(|(key, _)| !known.contains(&key.as_str())) {
+            Some((key, node)) => Err(unknown(key, node.line, subject, known)),
+            None => Ok(Self(members.into_iter().collect())),
+        }
+    }
+
+    fn text(&mut self, key: &str) -> Result<Option<Text>> {
+        self.0.remove(key).map(|node| text(node, key)).transpose()
+    }
+
+    /// Reads a value that has no blanks around it, unlike a password.
+    fn word(&mut self, key: &str) -> Result<Option<Text>> {
+        Ok(self.text(key)?.map(|it| Text { value: it.value.trim().to_owned(), line: it.line }))
+    }
+
+    fn choice(&mut self, key: &str, choices: &[&str]) -> Result<Option<Text>> {
+        let Some(Text { value, line }) = self.word(key)? else { return Ok(None) };
+        let value = value.to_lowercase();
+        if choices.contains(&value.as_str()) {
+            return Ok(Some(Text { value, line }));
+        }
+        let near = nearest(&value, choices.iter().copied()).map(str::to_owned);
+        let suggestion = format!("write {key}: {}", near.unwrap_or_else(|| choices.join(" or ")));
+        Err(Mistake::new(line, format!("{key} has an unknown value"), suggestion))
+    }
+
+    fn flag(&mut self, key: &str) -> Result<Option<bool>> {
+        let Some(Text { value, line }) = self.word(key)? else { return Ok(None) };
+        match value.to_lowercase().as_str() {
+            "true" | "yes" | "on" => Ok(Some(true)),
+            "false" | "no" | "off" => Ok(Some(false)),
+            _ => Err(Mistake::new(
+                line,
+                format!("{key} has an unknown value"),
+                "write true or false",
+            )),
+        }
+    }
+
+    /// Reads a list of names, or one text with commas.
+    fn names(&mut self, key: &str) -> Result<Vec<Text>> {
+        let Some(Node { line, content }) = self.0.remove(key) else { return Ok(Vec::new()) };
+        let items = match content {
+            Content::Null => Vec::new(),
+            Content::List(items) => items,
+            content => vec![Node { line, content }],
+        };
+        let mut names = Vec::new();
+        for item in items {
+            let Text { value, line } = text(item, &format!("an entry of {key}"))?;
+            let parts = value.split(',').map(str::trim).filter(|name| !name.is_empty());
+            names.extend(parts.map(|name| Text { value: name.to_owned(), line }));
+        }
+        if names.len() > MAX_LIST_ENTRIES {
+            let cause = format!("{key} has more than {MAX_LIST_ENTRIES} entries");
+            return Err(Mistake::new(line, cause, "name several at once with *"));
+        } else if names.is_empty() && key == "tables" {
+            // A list whose entries are commented out must not select everything.
+            let suggestion = "name a table, or remove the key to select all tables";
+            return Err(Mistake::new(line, "tables is empty", suggestion));
+        }
+        Ok(names)
+    }
+}
+
+fn unknown(key: &str, line: usize, subject: &str, known: &[&str]) -> Mistake {
+    let synonym = SYNONYMS.iter().find(|(word, own)| *word == key && known.contains(own));
+    let near = synonym.map(|(_, own)| *own).or_else(|| nearest(key, known.iter().copied()));
+    let suggestion = match near {
+        Some(near) => format!("did you mean {near}?"),
+        None if key.contains(':') => "write a space after the key's colon".to_owned(),
+        None if key.contains('.') && known.contains(&"settings") => {
+            "move a connector's setting below settings:".to_owned()
+        }
+        None => {
+            let known: Vec<_> = known.iter().copied().filter(|key| *key != "$schema").collect();
+            format!("check the indentation, or use one of {}", known.join(", "))
+        }
+    };
+    Mistake::new(line, format!("{subject} has no key {}", shown(key)), suggestion)
+}
+
+fn mapping(node: Node, subject: &str) -> Result<Vec<(String, Node)>> {
+    match node.content {
+        Content::Map(members) => Ok(members),
+        Content::Null => Ok(Vec::new()),
+        _ => Err(Mistake::new(
+            node.line,
+            format!("{subject} must have keys with values"),
+            "write indented lines of the form KEY: VALUE, with a space after the colon",
+        )),
+    }
+}
+
+fn text(Node { line, content }: Node, subject: &str) -> Result<Text> {
+    match content {
+        Content::Text { text, is_plain: true } if text.starts_with(['“', '‘', '„']) => {
+            Err(Mistake::new(line, format!("{subject} has typographic quotes"), "use \" or '"))
+        }
+        Content::Text { text, .. } => Ok(Text { value: text, line }),
+        Content::Null => Err(Mistake::new(
+            line,
+            format!("{subject} has no value"),
+            "add the value or remove the key; a value that begins with # or & needs quotes",
+        )),
+        _ => Err(Mistake::new(
+            line,
+            format!("{subject} must be one value"),
+            "put a value with brackets, braces or a colon in quotes",
+        )),
+    }
+}
+
+pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
+    let line = root.line;
+    let mut members = Members::of(root, "a pipeline", PIPELINE_KEYS)?;
+    let missing = |key: &str, example: &str| {
+        Mistake::new(line, format!("the pipeline has no {key}"), format!("add {key}: {example}"))
+    };
+    let name = members.word("name")?.filter(|name| !name.value.is_empty());
+    let name = name.ok_or_else(|| missing("name", "shop"))?;
+    let source = members.0.remove("source");
+    let source = source.ok_or_else(|| missing("source", "{url: postgres://USER@HOST/DATABASE}"))?;
+    let source =
+        part(source.line, "the source", &mut Members::of(source, "the source", SOURCE_KEYS)?)?;
+    if source.url.is_none() && !source.settings.contains_key("connector.class") {
+        let suggestion = "add url: postgres://USER@HOST/DATABASE, or connector.class in settings";
+        return Err(Mistake::new(source.line, "the source has no url", suggestion));
+    }
+    let listed = members.0.remove("destinations").map(|node| mapping(node, "destinations"));
+    let listed = listed.transpose()?.unwrap_or_default();
+    if let Some((_, extra)) = listed.get(MAX_DESTINATIONS) {
+        let cause = format!("a pipeline has at most {MAX_DESTINATIONS} destinations");
+        return Err(Mistake::new(extra.line, cause, "split the pipeline"));
+    }
+    let destinations = listed.into_iter().map(destination).collect::<Result<_>>()?;
+    Ok(PipelineSpec { path: String::new(), name, source, destinations })
+}
+
+fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {
+    let (line, subject) = (node.line, format!("destination {}", shown(&key)));
+    if key.is_empty() || shown(&key) != key {
+        let cause = format!(
+            "the name of {subject} has other characters than letters, digits, - and _, or more than {MAX_SHOWN_KEY}"
+        );
+        return Err(Mistake::new(line, cause, "write NAME: {url: URL}"));
+    } else if SOURCE_KEYS.contains(&key.as_str()) && !matches!(node.content, Content::Map(_)) {
+        let suggestion = "give each destination a name, as in replica: {url: URL}";
+        return Err(Mistake::new(line, format!("{key} is not below a destination"), suggestion));
+    }
+    let mut members = Members::of(node, &subject, &[SOURCE_KEYS, DESTINATION_KEYS].concat())?;
+    let schema = members.choice("schema", &["none", "tables", "full"])?;
+    let destination = DestinationSpec {
+        key,
+        name: members.word("name")?,
+        schema: schema.and_then(|level| SchemaLevel::named(&level.value)),
+        overwrite: members.flag("overwrite")?.unwrap_or_default(),
+        audit: members.flag("audit")?,
+        mode: members.choice("mode", &["events", "copy"])?,
+        secret: members.text("secret")?,
+        stream: members.0.remove("stream").map(stream).transpose()?,
+        part: part(line, &subject, &mut members)?,
+    };
+    let PartSpec { url, settings, .. } = &destination.part;
+    match (url, &destination.stream) {
+        (Some(url), Some(_)) => {
+            let cause = format!("{subject} has both url and stream");
+            Err(Mistake::new(url.line, cause, "make them two destinations"))
+        }
+        (None, None) if !settings.contains_key("connector.class") => {
+            let suggestion = "add url: URL, or stream: {}, or connector.class in settings";
+            Err(Mistake::new(line, format!("{subject} has no url"), suggestion))
+        }
+        _ => Ok(destination),
+    }
+}
+
+fn stream(node: Node) -> Result<Map<String, Value>> {
+    let line = node.line;
+    match node.into_json() {
+        Value::Object(attributes) => Ok(attributes),
+        Value::Null | Value::Bool(true) => Ok(Map::new()),
+        _ => {
+            Err(Mistake::new(line, "stream must have the stream's attributes", "write stream: {}"))
+        }
+    }
+}
+
+fn part(line: usize, subject: &str, members: &mut Members) -> Result<PartSpec> {
+    let selection = Selection {
+        tables: members.names("tables")?,
+        exclude_tables: members.names("exclude_tables")?,
+        exclude_columns: members.names("exclude_columns")?,
+    };
+    if let (Some(_), Some(excluded)) = (selection.tables.first(), selection.exclude_tables.first())
+    {
+        let cause = format!("{subject} has both tables and exclude_tables");
+        return Err(Mistake::new(excluded.line, cause, "keep one of the two lists"));
+    }
+    let mut settings = BTreeMap::new();
+    if let Some(node) = members.0.remove("settings") {
+        flatten("", mapping(node, "settings")?, &mut settings)?;
+    }
+    let (url, password) = (members.word("url")?, members.text("password")?);
+    if let (Some(url), Some(password)) = (&url, &password)
+        && !url_passwords(&url.value).is_empty()
+    {
+        let cause = format!("{subject} has a password in its url too");
+        return Err(Mistake::new(password.line, cause, "remove it from the url"));
+    }
+    Ok(PartSpec { line, url, password, selection, settings })
+}
+
+/// Adds connector settings. Nested keys are joined with dots, a list of values with commas, and a
+/// list of mappings becomes JSON.
+fn flatten(
+    prefix: &str,
+    members: Vec<(String, Node)>,
+    settings: &mut BTreeMap<String, Text>,
+) -> Result<()> {
+    for (key, Node { line, content }) in members {
+        let key = format!("{prefix}{key}");
+        let subject = format!("the setting {}", shown(&key));
+        let is_scalar = |item: &Node| matches!(item.content, Content::Text { .. });
+        let value = match content {
+            Content::Map(members) => {
+                flatten(&format!("{key}."), members, settings)?;
+                continue;
+            }
+            Content::List(items) if items.iter().all(is_scalar) => {
+                let items = items.into_iter().map(|item| text(item, &subject).map(|it| it.value));
+                items.collect::<Result<Vec<_>>>()?.join(",")
+            }
+            content @ Content::List(_) => Node { line, content }.into_json().to_string(),
+            content => text(Node { line, content }, &subject)?.value,
+        };
+        if settings.insert(key, Text { value, line }).is_some() {
+            return Err(Mistake::new(line, format!("{subject} is repeated"), "keep only one"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use super::fields::{DESTINATION_KEYS, PIPELINE_KEYS, SOURCE_KEYS};
+use super::*;
+
+const SHOP: &str = r#"name: shop
+source:
+  url: postgres://app@db1/shop?sslrootcert=ca.pem
+  password: ${env:SHOP_PASSWORD}
+  tables: [orders, customers]
+  exclude_columns: [customers.card]
+destinations:
+  replica: {url: "postgres://app@db2/shop", schema: full, password: "${file:secrets/db2}"}
+  lake: {url: "iceberg:./lake"}
+  billing: {url: "https://billing.example/hook", mode: events, tables: [orders]}
+  app: {stream: {}}
+"#;
+
+fn read(text: &str) -> Result<PipelineSpec, CommandError> {
+    PipelineSpec::read(text, "/etc/shop.yaml")
+}
+
+#[test]
+fn files_as_people_save_them_mean_the_same() {
+    let expected = read(SHOP).unwrap().to_yaml();
+    for text in [
+        SHOP.replace('\n', "\r\n"),
+        format!("\u{feff}---\n# The shop\n{SHOP}---\n"),
+        SHOP.replace("  ", "\u{a0}\u{a0}"),
+        SHOP.replace("[orders, customers]", "orders, customers,"),
+        SHOP.replace(
+            "[orders, customers]",
+            "\n    - &first orders # the main one\n    - 'customers'",
+        )
+        .replace("[orders]", "[*first]"),
+        SHOP.replace("{stream: {}}", "\n    stream:"),
+        SHOP.replace("mode: events", "<<: {mode: Events}"),
+        expected.clone(),
+    ] {
+        assert_eq!(read(&text).unwrap().to_yaml(), expected, "{text}");
+    }
+    let json = "{\n\t\"name\": \"shop\",\n\t\"source\": {\"url\":\"mysql://u@h/d\"}\n}";
+    assert_eq!(read(json).unwrap().name(), "shop");
+}
+
+#[test]
+fn a_mistake_has_its_line_and_a_suggestion_but_no_secret() {
+    for (old, new, line, suggestion) in [
+        ("exclude_columns", "exclude_colums", 6, "did you mean exclude_columns?"),
+        ("destinations", "sinks", 7, "did you mean destinations?"),
+        ("[orders, customers]", "[]", 5, "name a table"),
+        ("[orders, customers]", "# none", 5, "name a table"),
+        ("  tables: [orders, c", "\ttables: [orders, c", 5, "not with tabs"),
+        ("${env:SHOP_PASSWORD}", "*s3cret", 4, "quotes"),
+        ("${env:SHOP_PASSWORD}", "!s3cret x", 4, "quotes"),
+        ("${env:SHOP_PASSWORD}", "#s3cret", 4, "quotes"),
+        ("${env:SHOP_PASSWORD}", "“s3cret”", 4, "use \""),
+        ("app@db1", "app:s3cret@db1", 4, "remove it from the url"),
+        ("schema: full", "password:s3cret", 8, "space after"),
+        ("schema: full", "schema: ful", 8, "full"),
+        ("\"${file:secrets/db2}\"", "${file:db2}", 8, "in quotes"),
+        ("  lake:", "  replica:", 9, "keep only one"),
+        ("mode: events", "http.body: row", 10, "below settings"),
+        ("tables: [orders]", "tables: [a], exclude_tables: [b]", 10, "keep one"),
+        ("{stream: {}}", "{}", 11, "add url"),
+        ("{stream: {}}", "{stream: {}}\n---\nname: other", 13, "one pipeline"),
+    ] {
+        let error = read(&SHOP.replacen(old, new, 1)).err().expect(new);
+        assert!(error.what.starts_with(&format!("/etc/shop.yaml, line {line}: ")), "{error:?}");
+        assert!(error.remedy.contains(suggestion), "{error:?}");
+        assert!(!error.text().contains("s3cret"), "{error:?}");
+    }
+}
+
+#[test]
+fn aliases_cannot_exhaust_the_memory() {
+    let level = |at: usize| format!("a{}: &a{0} [{}]\n", at + 1, format!("*a{at},").repeat(20));
+    let text = "a0: &a0 x\n".to_owned() + &(0..12).map(level).collect::<String>();
+    assert!(read(&text).err().unwrap().what.contains("too many values"));
+}
+
+#[test]
+fn settings_keep_their_text_and_may_be_nested() {
+    let text = "name: a\nsource:\n  url: x\n  settings:\n    slot: {name: 007}\n    list: [a, b]\n    rules: [{n: 1}]";
+    let settings = read(text).unwrap().source.settings;
+    let settings: BTreeMap<_, _> = settings.iter().map(|(key, it)| (key, &it.value)).collect();
+    assert_eq!(
+        json!(settings),
+        json!({ "list": "a,b", "rules": r#"[{"n":1}]"#, "slot.name": "007" })
+    );
+}
+
+#[test]
+fn paths_are_relative_to_the_file_and_exactly_they_are_needed() {
+    let spec = read(SHOP).unwrap();
+    assert_eq!(spec.destinations[1].part.url.as_ref().unwrap().value, "iceberg:/etc/lake");
+    let mut found = spec.references();
+    spec.add_places(&mut found, &crate::source::tests::kinds(), &|url| Some(url.to_owned()));
+    assert_eq!(Vec::from_iter(found.variables), ["SHOP_PASSWORD"]);
+    assert_eq!(Vec::from_iter(found.paths), ["/etc/ca.pem", "/etc/secrets/db2"].map(PathBuf::from));
+    assert_eq!(Vec::from_iter(found.urls), ["https://billing.example/hook"]);
+}
+
+#[test]
+fn the_json_schema_has_exactly_the_keys_that_are_read() {
+    let schema: Value = serde_json::from_str(JSON_SCHEMA).unwrap();
+    let keys = |pointer: &str| -> Vec<&str> {
+        schema.pointer(pointer).unwrap().as_object().unwrap().keys().map(String::as_str).collect()
+    };
+    assert_eq!(keys("/properties"), PIPELINE_KEYS);
+    assert_eq!(keys("/properties/source/properties"), SOURCE_KEYS);
+    assert_eq!(
+        keys("/properties/destinations/additionalProperties/properties"),
+        [SOURCE_KEYS, DESTINATION_KEYS].concat()
+    );
+}

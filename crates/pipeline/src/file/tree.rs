@@ -1,0 +1,207 @@
+//! Parses YAML, and so also JSON, into a tree whose nodes have line numbers.
+//!
+//! Values keep their text, so the password `007` does not become 7. No error quotes a value.
+
+use std::collections::{HashMap, HashSet};
+
+use highwater_connector::files::MAX_BYTES;
+use serde_json::Value;
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError};
+
+use super::Mistake;
+
+const MAX_DEPTH: usize = 16;
+/// The size of the tree with its aliases expanded, in which a node counts as [`NODE_BYTES`].
+const MAX_EXPANDED_BYTES: usize = 8 << 20;
+const NODE_BYTES: usize = 64;
+
+const QUOTE: &str = "put the value in single quotes";
+
+#[derive(Clone)]
+pub(super) struct Node {
+    pub(super) line: usize,
+    pub(super) content: Content,
+}
+
+#[derive(Clone)]
+pub(super) enum Content {
+    Null,
+    /// A scalar. Only one without quotes can stand for a number or a truth value.
+    Text {
+        text: String,
+        is_plain: bool,
+    },
+    List(Vec<Node>),
+    /// The members in their order. Each node has the line of its key.
+    Map(Vec<(String, Node)>),
+}
+
+impl Node {
+    /// Converts the node to JSON, with YAML's numbers and truth values.
+    pub(super) fn into_json(self) -> Value {
+        match self.content {
+            Content::Null => Value::Null,
+            Content::Text { text, is_plain } => {
+                let typed = serde_json::from_str::<Value>(&text.to_lowercase()).ok();
+                let typed = typed.filter(|it| is_plain && (it.is_number() || it.is_boolean()));
+                typed.unwrap_or(Value::String(text))
+            }
+            Content::List(items) => items.into_iter().map(Self::into_json).collect(),
+            Content::Map(members) => {
+                members.into_iter().map(|(key, node)| (key, node.into_json())).collect()
+            }
+        }
+    }
+}
+
+/// Returns the file's only document.
+pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
+    if text.len() as u64 > MAX_BYTES {
+        let cause = format!("the file is larger than {MAX_BYTES} bytes");
+        return Err(Mistake::new(1, cause, "name several tables at once with *"));
+    }
+    let text = &readable(text);
+    let mut events = Vec::new();
+    for parsed in Parser::new_from_str(text) {
+        let (event, span) = parsed.map_err(|error| syntax_error(text, &error))?;
+        if event.is_node() || matches!(event, Event::MappingEnd { .. } | Event::SequenceEnd { .. })
+        {
+            events.push((event.into_owned(), span.start.line()));
+        }
+    }
+    let mut reader = Reader { events: events.into_iter(), anchors: HashMap::new(), bytes: 0 };
+    let mut documents = Vec::new();
+    while let Some(node) = reader.node(0)? {
+        documents.extend((!matches!(node.content, Content::Null)).then_some(node));
+    }
+    match (documents.get(1).map(|second| second.line), documents.into_iter().next()) {
+        (Some(line), _) => {
+            Err(Mistake::new(line, "a second document begins", "keep one pipeline in each file"))
+        }
+        (None, Some(document)) => Ok(document),
+        (None, None) => Err(Mistake::new(1, "the file is empty", "begin with name: and source:")),
+    }
+}
+
+/// Removes a byte order mark, and replaces the no-break spaces with which a web page indents.
+fn readable(text: &str) -> String {
+    let line = |line: &str| {
+        let content = line.trim_start_matches([' ', '\u{a0}']);
+        " ".repeat(line[..line.len() - content.len()].chars().count()) + content
+    };
+    text.trim_start_matches('\u{feff}').split_inclusive('\n').map(line).collect()
+}
+
+fn syntax_error(text: &str, error: &ScanError) -> Mistake {
+    let line = error.marker().line().min(text.lines().count().max(1));
+    let source = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
+    let suggestion = if source.trim_start_matches(' ').starts_with('\t') {
+        "indent with spaces, not with tabs"
+    } else if source.contains("${") {
+        "inside braces or brackets, put a reference in quotes, as in \"${env:NAME}\""
+    } else if source.contains('\\') {
+        "put a value with a backslash in single quotes"
+    } else {
+        "check the indentation, quotes and brackets; a value with special characters such as * needs quotes"
+    };
+    // The parser names an unknown alias, which may be a password that begins with an asterisk.
+    let cause =
+        if source.contains('*') { "the line is not valid YAML".into() } else { error.info() };
+    Mistake::new(line, cause.to_string(), suggestion)
+}
+
+struct Reader {
+    events: std::vec::IntoIter<(Event<'static>, usize)>,
+    /// The anchored nodes with their sizes.
+    anchors: HashMap<usize, (Node, usize)>,
+    bytes: usize,
+}
+
+impl Reader {
+    /// Reads a node. Returns `None` at the end of a collection or of the file.
+    fn node(&mut self, depth: usize) -> Result<Option<Node>, Mistake> {
+        let Some((event, line)) = self.events.next().filter(|(event, _)| event.is_node()) else {
+            return Ok(None);
+        };
+        if depth > MAX_DEPTH {
+            let cause = format!("the value is nested more than {MAX_DEPTH} levels deep");
+            return Err(Mistake::new(line, cause, "remove the extra levels"));
+        } else if event.tag().is_some() {
+            return Err(Mistake::new(
+                line,
+                "YAML reads a value that begins with ! as a tag",
+                QUOTE,
+            ));
+        }
+        let before = self.bytes;
+        self.grow(NODE_BYTES + event.scalar().map_or(0, |(text, _)| text.len()), line)?;
+        let content = match &event {
+            Event::MappingStart { .. } => self.mapping(depth)?,
+            Event::SequenceStart { .. } => {
+                let mut items = Vec::new();
+                while let Some(item) = self.node(depth + 1)? {
+                    items.push(item);
+                }
+                Content::List(items)
+            }
+            _ => match event.scalar() {
+                Some((text, style)) => scalar(text, style),
+                None => self.alias(event.alias_id(), line)?,
+            },
+        };
+        let node = Node { line, content };
+        if let Some(anchor) = event.anchor_id() {
+            let size = self.bytes - before;
+            self.grow(size, line)?;
+            self.anchors.insert(anchor, (node.clone(), size));
+        }
+        Ok(Some(node))
+    }
+
+    fn grow(&mut self, bytes: usize, line: usize) -> Result<(), Mistake> {
+        self.bytes += bytes;
+        if self.bytes > MAX_EXPANDED_BYTES {
+            let cause = "the file has too many values, or repeats them too often with aliases";
+            return Err(Mistake::new(line, cause, "name several tables at once with *"));
+        }
+        Ok(())
+    }
+
+    fn alias(&mut self, anchor: Option<usize>, line: usize) -> Result<Content, Mistake> {
+        let (node, size) =
+            anchor.and_then(|id| self.anchors.get(&id).cloned()).ok_or_else(|| {
+                Mistake::new(line, "YAML reads a value that begins with * as an alias", QUOTE)
+            })?;
+        self.grow(size, line).map(|()| node.content)
+    }
+
+    fn mapping(&mut self, depth: usize) -> Result<Content, Mistake> {
+        let (mut members, mut merged, mut keys) = (Vec::new(), Vec::new(), HashSet::new());
+        while let Some(Node { line, content }) = self.node(depth + 1)? {
+            let Content::Text { text: key, .. } = content else {
+                return Err(Mistake::new(line, "a key must be a word", "write KEY: VALUE"));
+            };
+            match (key.as_str(), self.node(depth + 1)?.map_or(Content::Null, |it| it.content)) {
+                ("<<", Content::Map(shared)) => merged.extend(shared),
+                _ if !keys.insert(key.clone()) => {
+                    let cause = format!("the key {} is repeated", super::fields::shown(&key));
+                    return Err(Mistake::new(line, cause, "keep only one"));
+                }
+                (_, content) => members.push((key, Node { line, content })),
+            }
+        }
+        members.extend(merged.into_iter().filter(|(key, _)| keys.insert(key.clone())));
+        Ok(Content::Map(members))
+    }
+}
+
+fn scalar(text: &str, style: ScalarStyle) -> Content {
+    let is_plain = matches!(style, ScalarStyle::Plain { .. });
+    match style {
+        _ if is_plain && matches!(text, "" | "~" | "null" | "Null" | "NULL") => Content::Null,
+        ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. } => {
+            Content::Text { text: text.trim_end().to_owned(), is_plain }
+        }
+        _ => Content::Text { text: text.to_owned(), is_plain },
+    }
+}

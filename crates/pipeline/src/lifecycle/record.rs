@@ -1,0 +1,132 @@
+//! The stored progress of a pipeline's last change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_api::lifecycle::{Phase, PlanStep};
+use highwater_control::error::CommandError;
+use highwater_control::kind::Settings;
+use highwater_control::text::hex;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{Platform, refused};
+
+const VERSION: u32 = 1;
+
+/// The keys of each connector, by its name.
+pub(super) type Keys = BTreeMap<String, BTreeSet<String>>;
+
+/// The value of a `highwater-pipeline-NAME` record. It has no `Debug`, because it can hold secrets.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Record {
+    v: u32,
+    pub(super) phase: Phase,
+    /// The path of the file that was last applied.
+    pub(super) file: Option<String>,
+    /// The digest of that file. It is never shown, because the file can hold secrets.
+    pub(super) digest: String,
+    /// The trail, by which the destinations are found without the source connector.
+    pub(super) trail: Option<String>,
+    /// The settings that came from the file. Only these are removed when the file omits them.
+    pub(super) keys: Keys,
+    /// All settings after the last change. A plan mentions others that the file lacks.
+    pub(super) known_keys: Keys,
+    /// The connectors that an unfinished change has yet to start.
+    pub(super) starting: BTreeSet<String>,
+    /// Patterns of the tables that an unfinished change has yet to read again.
+    pub(super) reads: BTreeSet<String>,
+    /// The steps of an unfinished change that have consent.
+    pub(super) approved: Vec<PlanStep>,
+    /// The steps of a newer file that lack consent.
+    pub(super) held: Vec<PlanStep>,
+    /// The parts that an unfinished deletion must remove after the source connector is gone.
+    pub(super) removal: Option<Removal>,
+}
+
+/// The remains of a source connector.
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Removal {
+    /// The connector's configuration, for the login to its database.
+    pub(super) source: Settings,
+    pub(super) topics: BTreeSet<String>,
+}
+
+impl Default for Record {
+    fn default() -> Self {
+        Self {
+            v: VERSION,
+            phase: Phase::Adopted,
+            file: None,
+            digest: String::new(),
+            trail: None,
+            keys: Keys::new(),
+            known_keys: Keys::new(),
+            starting: BTreeSet::new(),
+            reads: BTreeSet::new(),
+            approved: Vec::new(),
+            held: Vec::new(),
+            removal: None,
+        }
+    }
+}
+
+impl Record {
+    /// Reads a record. One of a later release gets an unknown phase, which allows no change.
+    pub(super) fn read(value: &Value) -> Self {
+        let known = Self::deserialize(value).ok().filter(|record| record.v == VERSION);
+        known.unwrap_or_else(|| Self {
+            phase: Phase::Other("unknown".to_owned()),
+            ..Self::default()
+        })
+    }
+
+    /// Fails unless this release understands the record.
+    pub(super) fn require_known(&self, name: &str) -> Result<(), CommandError> {
+        match self.phase {
+            Phase::Other(_) => Err(refused(
+                format!("pipeline {name} was changed by a later release"),
+                "send the request to a server of that release",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn store(
+        &self,
+        platform: &dyn Platform,
+        name: &str,
+    ) -> Result<(), CommandError> {
+        platform.store(name, Some(json!(self))).await
+    }
+}
+
+/// Returns the path of the file that was last applied to each pipeline, by the pipeline's name.
+pub fn applied_files(records: &BTreeMap<String, Value>) -> BTreeMap<String, String> {
+    records.iter().filter_map(|(name, it)| Some((name.clone(), Record::read(it).file?))).collect()
+}
+
+pub(super) fn digest_of(value: &Value) -> String {
+    hex(digest(&SHA256, value.to_string().as_bytes()).as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_is_stable_and_a_later_one_allows_no_change() {
+        let stored = json!({
+            "v": 1, "phase": "changing", "file": "/etc/shop.yaml", "digest": "00", "trail": "shop",
+            "keys": { "shop": ["a"] }, "known_keys": { "shop": ["a", "b"] }, "starting": ["shop-lake"],
+            "reads": ["public\\.a"],
+            "approved": [{ "effect": "reveal", "part": "shop", "names": ["a.b"], "sentence": "S" }],
+            "held": [], "removal": { "source": { "name": "shop" }, "topics": ["shop"] },
+        });
+        assert_eq!(json!(Record::read(&stored)), stored);
+        assert!(Record::read(&stored).require_known("shop").is_ok());
+        assert!(Record::read(&json!({ "v": 2 })).require_known("shop").is_err());
+    }
+}

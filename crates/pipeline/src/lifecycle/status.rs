@@ -1,0 +1,154 @@
+//! Lists, describes, exports, pauses and resumes pipelines.
+
+use highwater_api::build;
+use highwater_api::lifecycle::{
+    PartStatus, Phase, PipelineFile, PipelineList, PipelineStatus, Steered,
+};
+use highwater_api::overview::{Condition, ServerOverview, StepKind};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{origin, setting};
+use highwater_control::server::{fetch, path, stream_path, url_flag};
+use highwater_control::text::shell_word;
+use http::Method;
+
+use super::discover::{Kind, Member, Observed, Pipeline, form_of};
+use super::export::{source_url, spec};
+use super::selection::{Lists, names_of};
+use super::wanted::WEBHOOK_URL;
+use super::{Context, StoredConnector, refused};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+const OVERVIEW: &str = "/highwater/v1/overview/granted";
+
+/// Lists the pipelines, including those that commands or connector files have created.
+pub async fn list(context: Context<'_>) -> Result<PipelineList> {
+    let (observed, overview) =
+        (Observed::read(context).await?, fetch(context.api, OVERVIEW).await?);
+    let pipelines = observed.pipelines.values().map(|it| status(context, it, &overview)).collect();
+    Ok(build!(PipelineList { pipelines }))
+}
+
+/// Describes one pipeline.
+pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
+    let (observed, overview) =
+        (Observed::read(context).await?, fetch(context.api, OVERVIEW).await?);
+    Ok(status(context, observed.named(name)?, &overview))
+}
+
+/// Returns a pipeline as a file.
+pub async fn export(context: Context<'_>, name: &str) -> Result<PipelineFile> {
+    let observed = Observed::read(context).await?;
+    let pipeline = observed.named(name)?;
+    let source = pipeline.source.as_ref().ok_or_else(|| {
+        let remedy =
+            format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
+        refused(format!("the source connector of pipeline {name} was deleted"), remedy)
+    })?;
+    Ok(build!(PipelineFile { text: spec(context, pipeline, source).to_yaml() }))
+}
+
+/// Pauses the source and the sinks.
+pub async fn pause(context: Context<'_>, name: &str) -> Result<Steered> {
+    steer(context, name, "/pause").await
+}
+
+/// Resumes the source and the sinks.
+pub async fn resume(context: Context<'_>, name: &str) -> Result<Steered> {
+    steer(context, name, "/resume").await
+}
+
+async fn steer(context: Context<'_>, name: &str, action: &str) -> Result<Steered> {
+    let observed = Observed::read(context).await?;
+    let mut steered = Steered::default();
+    for connector in observed.named(name)?.connectors() {
+        // Pausing a stopped connector would let the next resume start it.
+        if connector.state == "STOPPED" {
+            steered.stopped.push(connector.name.clone());
+        } else {
+            context.api.call(Method::PUT, &path(&connector.name, action), None).await?;
+            steered.connectors.push(connector.name.clone());
+        }
+    }
+    Ok(steered)
+}
+
+fn status(context: Context<'_>, pipeline: &Pipeline, overview: &ServerOverview) -> PipelineStatus {
+    let Pipeline { name, record, .. } = pipeline;
+    let wired =
+        overview.pipelines.iter().find(|it| it.sources.iter().any(|step| step.name == *name));
+    let state = |kind: StepKind, part: &str| {
+        let mut steps =
+            overview.pipelines.iter().flat_map(|it| it.sources.iter().chain(&it.readers));
+        steps
+            .find(|it| it.kind == kind && it.name == part)
+            .map_or("unknown", |it| &it.state)
+            .to_owned()
+    };
+    let source = pipeline.source.as_ref().map(|source| {
+        let form = form_of(context.kinds, &source.shown);
+        let mut part = described(source, &Lists::of(&source.shown, form));
+        (part.name, part.kind) = (name.clone(), "source".to_owned());
+        part.place = form.and_then(|form| source_url(context, form, source));
+        part.state = state(StepKind::Source, name);
+        part
+    });
+    let destinations = pipeline.members.iter().map(|member| {
+        let mut part = described(&member.stored, &Lists::of(&member.stored.shown, None));
+        (part.name, part.kind) = (member.key.clone(), member.kind.name().to_owned());
+        part.place = place(context, member);
+        part.state = state(
+            if member.kind == Kind::Stream { StepKind::Stream } else { StepKind::Sink },
+            &part.part,
+        );
+        part
+    });
+    let own = match &record.phase {
+        Phase::Deleting => Some((Condition::Broken, "Its deletion has not finished")),
+        _ if source.is_none() => Some((Condition::Broken, "Its source connector does not exist")),
+        Phase::Creating | Phase::Changing => Some((
+            Condition::Degraded,
+            "A change has not finished; if none is running, apply the file again",
+        )),
+        _ if !record.held.is_empty() => {
+            Some((Condition::Degraded, "A change of its file waits for consent"))
+        }
+        _ => None,
+    };
+    let own = own.map(|(condition, sentence)| (condition, Some(sentence.to_owned())));
+    let of_parts =
+        wired.map_or((Condition::Unknown, None), |it| (it.condition.clone(), it.sentence.clone()));
+    let (condition, sentence) = own.filter(|own| own.0 <= of_parts.0).unwrap_or(of_parts);
+    build!(PipelineStatus {
+        name: name.clone(),
+        phase: record.phase.clone(),
+        condition,
+        sentence,
+        file: record.file.clone(),
+        held: record.held.clone(),
+        source,
+        destinations: destinations.collect(),
+    })
+}
+
+fn described(stored: &StoredConnector, lists: &Lists) -> PartStatus {
+    build!(PartStatus {
+        part: stored.name.clone(),
+        tables: names_of(&lists.tables),
+        exclude_tables: names_of(&lists.exclude_tables),
+        exclude_columns: names_of(&lists.columns),
+    })
+}
+
+fn place(context: Context<'_>, Member { kind, stored, .. }: &Member) -> Option<String> {
+    match kind {
+        Kind::Copy => {
+            Some(context.kinds.target_of_class(&stored.class)?.url_of(&stored.shown)?.url)
+        }
+        Kind::Webhook => origin(setting(&stored.shown, WEBHOOK_URL)),
+        Kind::Stream => {
+            Some(context.api.url().replacen("http", "ws", 1) + &stream_path(&stored.name))
+        }
+        Kind::Sink => None,
+    }
+}

@@ -1,0 +1,138 @@
+//! Compares each copy of a pipeline with its source, through the server's logins.
+
+use std::time::Duration;
+
+use highwater_api::lifecycle::PipelineStatus;
+use highwater_api::verify::{
+    ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
+};
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::INCOMPLETE;
+use highwater_control::server::{Server, fetch, own_path, post};
+use highwater_control::text::{columns, safe};
+use highwater_control::units::grouped;
+use serde_json::{Value, json};
+
+use super::route;
+use crate::verify::verdict::DIFFERENT;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The most keys that are printed for one table.
+const MAX_KEYS: usize = 10;
+
+/// The comparison of each copy, by the destination's name.
+pub struct Verified(Vec<(String, VerifyStatus)>);
+
+/// Runs one pass over every copy of a pipeline, one after another.
+pub async fn verify(api: &dyn Server, name: &str) -> Result<Verified, CommandError> {
+    let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
+    let (mut results, mut progress) = (Vec::new(), api.operator().progress());
+    for copy in pipeline.destinations.iter().filter(|destination| destination.kind == "copy") {
+        let path = own_path(&copy.part, "/verify");
+        let mut status: VerifyStatus = fetch(api, &path).await?;
+        if status.obstacle.clone().flatten().is_none() {
+            status = post(api, &path, &VerifyRequest::default()).await?;
+        }
+        while let VerifyStage::Unfinished(stage) = &status.stage
+            && matches!(stage.state, VerifyState::Running | VerifyState::Cancelling)
+        {
+            progress.say(&format!("{}: {}", copy.name, stage.step.as_deref().unwrap_or_default()));
+            tokio::time::sleep(POLL_INTERVAL).await;
+            status = fetch(api, &path).await?;
+        }
+        results.push((copy.name.clone(), status));
+    }
+    Ok(Verified(results))
+}
+
+impl Verified {
+    /// Returns the results as one object.
+    pub fn json(&self) -> Value {
+        let all: Value =
+            self.0.iter().map(|(name, status)| (name.clone(), json!(status))).collect();
+        json!({ "equal": self.outcome().is_ok(), "destinations": all })
+    }
+
+    /// Returns the results for a terminal.
+    pub fn text(&self) -> String {
+        let section = |(name, status): &(String, VerifyStatus)| match &status.stage {
+            VerifyStage::Finished(result) => {
+                format!("{}: {}\n{}", safe(name), result.state, tables(result))
+            }
+            _ => format!("{}: not compared, because {}", safe(name), safe(cause(status))),
+        };
+        self.0.iter().map(section).collect::<Vec<_>>().join("\n\n")
+    }
+
+    /// Fails unless every copy was compared, and is equal (rule U7).
+    pub fn outcome(&self) -> Result<(), CommandError> {
+        let failed = |code, what: String| {
+            CommandError::new(Exit::Failed, code, what).kept("both sides; they were only read")
+        };
+        let unequal = |(name, status): &(String, VerifyStatus)| match &status.stage {
+            VerifyStage::Finished(result) if result.state == VerifyState::Equal => None,
+            VerifyStage::Finished(result) => {
+                let details =
+                    result.error.as_ref().map(|error| error.details()).unwrap_or_default();
+                let code =
+                    if result.state == VerifyState::Different { DIFFERENT } else { INCOMPLETE };
+                let error = failed(code, safe(format!("destination {name}: {}", details.what)));
+                Some(error.remedy(details.remedy.unwrap_or_default()))
+            }
+            _ => Some(failed(
+                INCOMPLETE,
+                safe(format!("destination {name} was not compared: {}", cause(status))),
+            )),
+        };
+        if self.0.is_empty() {
+            return Err(failed(
+                INCOMPLETE,
+                "the pipeline has no copy of tables to compare".to_owned(),
+            ));
+        }
+        self.0
+            .iter()
+            .filter_map(unequal)
+            .min_by_key(|error| error.code != DIFFERENT)
+            .map_or(Ok(()), Err)
+    }
+}
+
+fn cause(status: &VerifyStatus) -> String {
+    match (&status.stage, status.obstacle.clone().flatten()) {
+        (_, Some(obstacle)) => obstacle,
+        (VerifyStage::Unfinished(stage), None) => match &stage.error {
+            Some(error) => error.details().what,
+            None => "the comparison was cancelled, or the server restarted".to_owned(),
+        },
+        _ => String::new(),
+    }
+}
+
+fn tables(result: &FinishedComparison) -> String {
+    let row = |table: &ComparedTable| {
+        let counts = [
+            ("missing", &table.missing),
+            ("extra", &table.extra),
+            ("different", &table.different),
+            ("unsettled", &table.unsettled),
+        ];
+        let counts = counts.into_iter().filter(|(_, count)| *count != "0");
+        let mut found: Vec<_> =
+            counts.map(|(kind, count)| format!("{} {kind}", grouped(count))).collect();
+        found.extend(table.missing_table.then(|| "the table is missing".to_owned()));
+        found.extend(
+            table.missing_columns.iter().map(|column| format!("column {column} is missing")),
+        );
+        found.extend(table.keys.iter().take(MAX_KEYS).map(|row| json!(row.key).to_string()));
+        vec![
+            safe(&table.source),
+            grouped(&table.rows),
+            table.result.to_string(),
+            safe(found.join(", ")),
+        ]
+    };
+    let rows: Vec<_> = result.report.tables.iter().map(row).collect();
+    columns(&["TABLE", "ROWS", "RESULT", "DIFFERENCES"], &rows)
+}

@@ -1,0 +1,123 @@
+//! Checks and starts one copy of a source connector that has several destinations.
+
+use highwater_connector::UrlForm;
+use highwater_control::endpoint::Endpoint;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Draft, ReplicateOptions, Target, TargetKind};
+use highwater_control::server::{Server, existing, path};
+use highwater_control::text::plain;
+use serde_json::{Map, Value};
+
+use super::launch::{Created, Launch};
+use super::options;
+use crate::source::plan::{Plan, TABLES, TRAIL};
+
+/// The source connector, as it will be when its destinations start.
+#[derive(Clone)]
+pub(crate) struct SharedSource {
+    pub(crate) name: String,
+    pub(crate) form: &'static dyn UrlForm,
+    /// The database with its login, if it can be queried.
+    pub(crate) endpoint: Option<Endpoint>,
+    pub(crate) config: Value,
+    /// The settings that the operator has chosen.
+    pub(crate) given: Map<String, Value>,
+    /// The configuration before the change.
+    pub(crate) stored: Option<Value>,
+    /// The tables as the operator named them.
+    pub(crate) named_tables: Vec<String>,
+}
+
+/// One copy. Call [`Self::check`], and for a new sink [`Self::create`] and [`Self::start`].
+pub(crate) struct Member {
+    plan: Plan,
+    draft: Draft,
+    target: Box<dyn Target>,
+    /// The settings that the sink needs in the source connector.
+    pub(crate) source_settings: Map<String, Value>,
+    created: Option<Created>,
+}
+
+impl Member {
+    /// Checks the target, and derives the sink's configuration without its `dropped` settings.
+    /// Changes nothing.
+    pub(crate) async fn check(
+        api: &dyn Server,
+        source: SharedSource,
+        (kind, url): (&dyn TargetKind, &str),
+        sink: &str,
+        options: ReplicateOptions,
+        dropped: &[String],
+    ) -> Result<Self, CommandError> {
+        let plan = Plan::of_connector(&source.name, source.form, &source.config);
+        let mut target = kind.target(url, api.operator())?;
+        options::check(&options, plan.form.kind(), &kind.form())?;
+        target.accept(&options)?;
+        let mut draft = Draft::default();
+        draft.options = options;
+        draft.source = source.endpoint;
+        draft.name = source.name;
+        draft.trail = plain(&source.config[plan.key(TRAIL)]);
+        let tables = plan.key(TABLES);
+        draft.has_other_tables =
+            source.stored.as_ref().is_some_and(|stored| stored[tables] != source.config[tables]);
+        draft.source_config = source.config;
+        draft.source_given = source.given;
+        draft.stored_source = source.stored;
+        draft.named_tables = source.named_tables;
+        sink.clone_into(&mut draft.sink);
+        draft.stored_sink = existing(api.get(&path(sink, "/config")).await)?;
+        if let Some(Value::Object(stored)) = &mut draft.stored_sink {
+            stored.retain(|key, _| !dropped.contains(key));
+        }
+        let source_settings = target.source_settings(api, &draft).await?;
+        for (key, value) in &source_settings {
+            draft.source_config[key] = value.clone();
+        }
+        target.examine(api, &mut draft).await?;
+        draft.sink_config = target.sink_config(api.operator(), &draft)?;
+        target.check_sink(api, &draft).await?;
+        Ok(Self { plan, draft, target, source_settings, created: None })
+    }
+
+    /// Returns the sink's configuration, which the caller may still edit.
+    pub(crate) const fn sink_config(&mut self) -> &mut Value {
+        &mut self.draft.sink_config
+    }
+
+    /// Runs the steps whose failure must leave the pipeline unchanged, such as reading the source's
+    /// definitions.
+    pub(crate) async fn before_creation(&mut self, api: &dyn Server) -> Result<(), CommandError> {
+        self.target.before_creation(api, &mut self.draft).await
+    }
+
+    /// Creates the sink as stopped, and prepares its target. The source connector must exist with
+    /// the configuration `source`.
+    pub(crate) async fn create(
+        &mut self,
+        api: &dyn Server,
+        source: &Value,
+    ) -> Result<(), CommandError> {
+        self.draft.source_config = source.clone();
+        self.draft.stored_source = Some(source.clone());
+        let created = self.launch(api).create().await?;
+        if created.is_sink_new {
+            self.target.prepare(api, &self.draft).await?;
+        }
+        self.created = Some(created);
+        Ok(())
+    }
+
+    /// Starts the sink that [`Self::create`] has created, and the source if it is stopped.
+    pub(crate) async fn start(&self, api: &dyn Server) -> Result<(), CommandError> {
+        match self.created {
+            Some(created) => self.launch(api).start(created).await,
+            None => Ok(()),
+        }
+    }
+
+    fn launch<'a>(&'a self, api: &'a dyn Server) -> Launch<'a> {
+        let sink_password_key = self.target.password_key().unwrap_or_default();
+        Launch { api, plan: &self.plan, draft: &self.draft, sink_password_key }
+    }
+}
