@@ -61,7 +61,7 @@ def different(expected, printed):
 
 def environment(folder, postgres_port, postgres_folder):
     """What a reader's shell would have."""
-    kafka, http, oracle = free_ports(3)
+    kafka, http, oracle, billing = free_ports(4)
     config = os.path.join(folder, "ports.toml")
     with open(config, "w", encoding="utf-8") as file:
         file.write(f"[kafka]\nlisten = '127.0.0.1:{kafka}'\n[http]\nlisten = '127.0.0.1:{http}'\n")
@@ -69,7 +69,7 @@ def environment(folder, postgres_port, postgres_folder):
         "PATH": os.pathsep.join([built("highwater", "oracle-double"), postgres_folder, os.environ["PATH"]]),
         "HIGHWATER_CONFIG": config, "HIGHWATER_URL": f"http://127.0.0.1:{http}",
         "KAFKA": f"127.0.0.1:{kafka}", "HTTP": f"127.0.0.1:{http}", "PGHOST": "127.0.0.1", "PGPORT": postgres_port,
-        "ORACLE_PORT": str(oracle), "XDG_STATE_HOME": os.path.join(folder, "state"),
+        "ORACLE_PORT": str(oracle), "BILLING_PORT": str(billing), "XDG_STATE_HOME": os.path.join(folder, "state"),
     }  # fmt: skip
 
 

@@ -1,0 +1,1 @@
+"""Pipeline files, and the commands on whole pipelines."""
