@@ -143,6 +143,14 @@ impl Rules {
             let is_unknown = |name: &&String| !tables.iter().any(|table| has_name(name, table));
             let names = filter.object_names.iter().filter(is_unknown);
             warnings.extend(names.map(|name| format!("{name} in rule {number} matches no table")));
+            for pattern in filter.object_names.iter().filter(|pattern| !pattern.contains('*')) {
+                warnings.extend(filter.lost_table(pattern, tables).map(|table| {
+                    format!(
+                        "{pattern} in rule {number} no longer applies to {table}, which was detached \
+                         or took another table's name, and matches no other table"
+                    )
+                }));
+            }
             let named = || {
                 tables.iter().filter(|table| {
                     filter.names(Some(&table.description.table), Some(&table.aliases)) == Match::Yes
@@ -170,7 +178,7 @@ impl Rules {
             return true;
         }
         let best = |action| {
-            let of_ddl = ddl_aliases(change, action);
+            let of_ddl = ddl_aliases(change, aliases, action);
             let rules = self.0.iter().filter(|rule| rule.action == action);
             rules.map(|rule| rule.filter.matches(change, of_ddl.as_ref().or(aliases))).max()
         };
@@ -183,9 +191,14 @@ impl Rules {
 ///
 /// For include rules, the result also has the table's name before a rename, and the former parent
 /// of a detached partition. A client that includes those names then still receives the DDL record.
-fn ddl_aliases(change: &ChangeEvent<'_>, action: Action) -> Option<Aliases> {
+fn ddl_aliases(
+    change: &ChangeEvent<'_>,
+    aliases: Option<&Aliases>,
+    action: Action,
+) -> Option<Aliases> {
     let change = change.schema_change().ok()??;
     let mut parents: Vec<String> = change.parents.into_iter().map(|parent| parent.table).collect();
+    parents.extend(aliases.into_iter().flat_map(|aliases| &aliases.parents).cloned());
     // Oracle's record of a rename carries the old name.
     parents.extend((action == Action::Include).then_some(change.table));
     for step in change.actions.into_iter().filter(|_| action == Action::Include) {
@@ -301,12 +314,10 @@ impl Filter {
         kind.min(row)
     }
 
-    /// Returns the table names that the `objectNames` filter is compared with: the table's own name
-    /// and the names of its partitioned parents.
+    /// Returns the table names that the `objectNames` filter is compared with: the table's own name,
+    /// the names of its partitioned parents, and their names before a rename.
     ///
-    /// Names before a rename are added only if the filter also tests column values. For example, a
-    /// rule may exclude `orders_tmp` by name alone. That rule must stop matching once the table is
-    /// renamed to `orders`.
+    /// A filter that tests columns also keeps a table that has replaced another one or was detached.
     fn table_names<'a>(
         &self,
         table: &'a str,
@@ -316,6 +327,34 @@ impl Filter {
         let followed = aliases.filter(|_| self.tests_columns());
         let former = followed.into_iter().flat_map(|aliases| &aliases.former_tables);
         std::iter::once(table).chain(parents.chain(former).map(String::as_str))
+    }
+
+    /// Returns an existing table that `pattern` has matched, if the pattern now matches none.
+    fn lost_table<'a>(&self, pattern: &str, tables: &'a [DescribedTable]) -> Option<&'a str> {
+        let mut newest = BTreeMap::<&str, &DescribedTable>::new();
+        for table in tables {
+            let Some(id) = &table.description.identity.id else { continue };
+            let known = newest.entry(id).or_insert(table);
+            if known.description.identity.revision < table.description.identity.revision {
+                *known = table;
+            }
+        }
+        let mut lost = None;
+        for DescribedTable { description, aliases } in newest.into_values() {
+            let table = description.table.as_str();
+            if description.identity.is_dropped {
+                continue;
+            }
+            if self.table_names(table, Some(aliases)).any(|name| fits(pattern, name)) {
+                return None;
+            }
+            if aliases.former_tables.iter().any(|name| fits(pattern, name))
+                && self.names(Some(table), Some(aliases)) == Match::No
+            {
+                lost = Some(table);
+            }
+        }
+        lost
     }
 
     fn names(&self, table: Option<&str>, aliases: Option<&Aliases>) -> Match {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use highwater_connector::{Column, TableDescription, TableKey};
 
+use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
 
 /// The cache key that is used instead of a table name for tombstone records, because a tombstone
@@ -20,25 +21,23 @@ use crate::decode::{ChangeEvent, Operation};
 pub const TOMBSTONES: &str = "";
 
 /// Returns the table name and version under which the former names of a record's table and columns
-/// are cached. Returns `None` for a DDL record.
+/// are cached.
 pub fn version_of<'a>(change: &'a ChangeEvent<'_>) -> Option<(&'a str, u32)> {
     match change.operation {
         // A tombstone may be the first record of a version that renamed a key column.
         Operation::Tombstone => Some((TOMBSTONES, change.hw.table_version.unwrap_or_default())),
-        // A DDL record may precede its description.
-        Operation::Ddl => None,
         _ => change.qualified_table().zip(change.hw.table_version),
     }
 }
 
-type Names = BTreeSet<String>;
+pub(super) type Names = BTreeSet<String>;
 
 /// The other names of one table version and its columns, such as names before a rename. A data
 /// stream's masks and filter rules match these names too.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Aliases {
-    /// The names of the partitioned tables of which this table is a partition, directly or
-    /// indirectly.
+    /// The other names by which every rule selects this table: those of the partitioned tables that
+    /// contain it, and those that it or they had before a rename.
     pub parents: Vec<String>,
     /// The names that the table and its partitioned parent tables have had, up to this table
     /// version.
@@ -89,6 +88,8 @@ struct Version {
     description: Arc<TableDescription>,
     /// The current and former names of the table and of its partitioned parent tables.
     tables: Names,
+    /// Those of `tables` that a rule without column tests matches.
+    followed: Names,
     /// The table's columns, including those that the source connector is configured not to deliver.
     columns: Vec<Column>,
     /// The former names of each column, in the same order as `columns`.
@@ -126,6 +127,7 @@ pub struct Lineage {
     /// All names that each partitioned table has had in the descriptions of its partitions, keyed
     /// by the partitioned table's ID.
     parent_names: HashMap<String, Names>,
+    followed: FollowedNames,
 }
 
 impl Lineage {
@@ -140,6 +142,7 @@ impl Lineage {
         }
         let tables = self.parent_aliases(&description).chain([name.clone()]).collect();
         let mut version = Version::new(description, tables);
+        version.followed = self.follow(&version.description);
         let own = identity.id.as_ref().and_then(|id| self.newest_by_id.get(id));
         let named = self.newest_by_name.get(&name);
         let lacks_id = |earlier: &&Arc<Version>| earlier.description.identity.id.is_none();
@@ -176,6 +179,22 @@ impl Lineage {
         self.versions.insert(version.description.key(), version);
     }
 
+    /// Notes the names in a description, and returns the other names that rules match.
+    fn follow(&mut self, table: &TableDescription) -> Names {
+        let identity = &table.identity;
+        let parents = identity.parents.iter().map(|parent| (parent.id.as_deref(), &parent.table));
+        let mut names = Names::new();
+        for (id, name) in parents.chain([(identity.id.as_deref(), &table.table)]) {
+            match self.followed.of(id) {
+                // The names in a dropped table's description may already belong to other tables.
+                Some(known) if identity.is_dropped => names.extend(known.iter().cloned()),
+                _ => names.extend(self.followed.note(id, name)),
+            }
+        }
+        names.remove(&table.table);
+        names
+    }
+
     fn has_name(&self, version: &Version) -> bool {
         let named = self.newest_by_name.get(&version.description.table);
         named.is_none_or(|named| named.description.identity.id == version.description.identity.id)
@@ -207,6 +226,12 @@ impl Lineage {
         self.versions.get(key).map(|version| self.aliases_of(version))
     }
 
+    /// Returns the aliases of the version before `key`. They serve a DDL record or a snapshot mark,
+    /// which can precede its own description.
+    pub fn aliases_before(&self, key: &TableKey) -> Option<Aliases> {
+        self.aliases(&TableKey { table: key.table.clone(), version: key.version.checked_sub(1)? })
+    }
+
     /// Returns the other names of all tables and their key columns, merged into one value. Used to
     /// mask the key of a tombstone, which may not name its table.
     pub fn merged_aliases(&self) -> Aliases {
@@ -227,9 +252,8 @@ impl Lineage {
 
     fn aliases_of(&self, version: &Version) -> Aliases {
         let description = &version.description;
-        let parents = description.identity.parents.iter().map(|parent| parent.table.clone());
         let mut aliases = Aliases {
-            parents: parents.collect(),
+            parents: version.followed.iter().cloned().collect(),
             description: Some(description.clone()),
             former_tables: version.tables.clone(),
             tables: self.parent_aliases(description).chain(version.tables.clone()).collect(),
@@ -302,7 +326,14 @@ impl Version {
             columns.insert(index, column);
             former.insert(index, FormerNames { possible, ..FormerNames::default() });
         }
-        Self { description, tables, columns, former, departed: BTreeMap::new() }
+        Self {
+            description,
+            tables,
+            followed: Names::new(),
+            columns,
+            former,
+            departed: BTreeMap::new(),
+        }
     }
 
     fn each_column(&self) -> impl Iterator<Item = (&Column, &FormerNames)> {

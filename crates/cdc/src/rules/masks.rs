@@ -63,6 +63,13 @@ impl Masks {
         masks.min_by_key(|mask| mask.keep_last)
     }
 
+    /// Returns true if a column is left out of rows. A key column is only masked, because a reader
+    /// would take rows with the same remaining key for one row.
+    pub fn removes(&self, table: Option<&str>, aliases: Option<&Aliases>, column: &str) -> bool {
+        self.0.iter().any(|mask| mask.remove && mask.covers(table, aliases, column))
+            && aliases.and_then(|aliases| aliases.column(column)).is_some_and(|column| !column.key)
+    }
+
     /// Returns the JSON of a DDL record's schema change. If there are masks, partition bounds are
     /// omitted, because they are column values.
     pub fn schema_change(&self, change: &ChangeEvent<'_>) -> Option<String> {
@@ -91,6 +98,9 @@ pub struct Mask {
     column: String,
     /// The number of trailing characters that stay visible.
     keep_last: usize,
+    /// Whether the column is left out instead.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    remove: bool,
 }
 
 impl Mask {
@@ -106,7 +116,12 @@ impl Mask {
                 "must be qualified, such as public.customers; an unqualified name would mask nothing",
             );
         }
-        Self { table, column, keep_last: fields.integer("keepLast", 0..=64, 0) as usize }
+        let keep_last = fields.integer("keepLast", 0..=64, 0) as usize;
+        let remove = fields.flag("remove", false);
+        if remove && keep_last > 0 {
+            fields.wrong("keepLast", "cannot be combined with remove");
+        }
+        Self { table, column, keep_last, remove }
     }
 
     /// Returns true if the mask's table pattern matches the table's name or another of its names,
@@ -196,7 +211,8 @@ mod tests {
     fn an_unmatched_mask_names_the_tables_that_show_its_column() {
         let tables = [orders("numeric")];
         let warning = |table: &str, column: &str| {
-            Mask { table: table.into(), column: column.into(), keep_last: 0 }.unmatched(&tables)
+            Mask { table: table.into(), column: column.into(), keep_last: 0, remove: false }
+                .unmatched(&tables)
         };
         for (table, column) in [("public.parent", "total"), ("*", "public.parent.total")] {
             assert!(

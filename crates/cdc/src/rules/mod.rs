@@ -8,6 +8,7 @@ mod comparison;
 mod condition;
 pub mod fields;
 mod filter;
+mod followed;
 mod lineage;
 mod masks;
 mod pattern;

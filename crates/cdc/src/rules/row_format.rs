@@ -24,6 +24,8 @@ impl RowFormat<'_> {
     /// Rewrites a row image or key. A value that is not an object becomes an empty object.
     pub fn write(&self, row: &RawValue) -> String {
         let columns = Image::parse(row).into_iter().flat_map(|image| image.0);
+        let columns =
+            columns.filter(|(column, _)| !self.masks.removes(self.table, self.aliases, column));
         let members = columns.map(|(column, json)| {
             let value = self.value(&column, json);
             format!("{}:{}", Value::from(column), value.as_deref().unwrap_or(json))

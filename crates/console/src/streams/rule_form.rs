@@ -203,18 +203,24 @@ pub(super) struct MaskForm {
     table: String,
     column: String,
     keep_last: String,
+    remove: bool,
 }
 
 impl MaskForm {
     pub(super) fn of(mask: &Value) -> Self {
         let [table, column, keep_last] =
             ["table", "column", "keepLast"].map(|it| Name.write(&mask[it]));
-        Self { table, column, keep_last }
+        Self { table, column, keep_last, remove: mask["remove"] == true }
     }
 
     pub(super) fn read(fields: &Map<String, Value>, prefix: &str) -> Self {
         let field = |name: &str| text(fields, &format!("{prefix}{name}")).to_owned();
-        Self { table: field("table"), column: field("column"), keep_last: field("keep_last") }
+        Self {
+            table: field("table"),
+            column: field("column"),
+            keep_last: field("keep_last"),
+            remove: !field("remove").is_empty(),
+        }
     }
 
     /// Returns the mask, or `None` if all fields are empty.
@@ -231,11 +237,15 @@ impl MaskForm {
             _ => Err("name one table and one column, or use * in a name; add a mask for each further column".to_owned()),
         }
         };
-        Ok(Some(json!({
+        let mut mask = json!({
             "table": one(if table.is_empty() { "*" } else { table })?,
             "column": one(column)?,
             "keepLast": Operand.parse(if keep_last.is_empty() { "0" } else { keep_last })?,
-        })))
+        });
+        if self.remove {
+            mask["remove"] = true.into();
+        }
+        Ok(Some(mask))
     }
 }
 

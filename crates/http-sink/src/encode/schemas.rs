@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
@@ -13,7 +13,7 @@ use crate::settings::Settings;
 struct Lookup {
     topic: Arc<str>,
     table: TableKey,
-    /// A mark can precede its table's description, so a row must not reuse its failed lookup.
+    /// A mark or DDL can precede its table's description, so a row must not reuse its failed lookup.
     is_row: bool,
 }
 
@@ -73,6 +73,13 @@ impl Schemas {
         }
         let aliases = self.lineage(&prefixes).and_then(|lineage| match name {
             TOMBSTONES => Some(lineage.merged_aliases()),
+            _ if matches!(
+                change.operation,
+                Operation::Ddl | Operation::SnapshotBegin | Operation::SnapshotEnd
+            ) =>
+            {
+                lineage.aliases(&lookup.table).or_else(|| lineage.aliases_before(&lookup.table))
+            }
             _ => lineage.aliases(&lookup.table),
         });
         Ok(self.cache.entry(lookup).or_insert(aliases.map(Arc::new)).clone())

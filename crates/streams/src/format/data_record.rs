@@ -305,8 +305,10 @@ impl DataRecord<'_> {
         if let Some(mask) =
             self.redaction.masks.find(self.change.qualified_table(), self.aliases, column)
         {
-            omissions.get_or_insert_default().masked.insert(column.to_owned());
-            out.value(name, &mask.apply(value));
+            if !self.redaction.masks.removes(self.change.qualified_table(), self.aliases, column) {
+                omissions.get_or_insert_default().masked.insert(column.to_owned());
+                out.value(name, &mask.apply(value));
+            }
         } else if let Some((beginning, size)) = cut() {
             out.value(name, &beginning);
             return Some(size);

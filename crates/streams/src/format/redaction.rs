@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_access::Sight;
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::{Aliases, Masks, typed_json_type};
-use highwater_connector::TableDescription;
+use highwater_connector::{Column, TableDescription};
 
 /// The read permissions (grants) and column masks that apply to a connection. The default value
 /// hides nothing.
@@ -50,7 +50,7 @@ impl Redaction {
     }
 
     /// Returns the table description to send to the client. Masked columns get the type `string`,
-    /// because their values are replaced by text such as `****`.
+    /// because their values are replaced by text such as `****`. Removed columns are left out.
     pub(crate) fn describe(
         &self,
         table: &Arc<TableDescription>,
@@ -67,6 +67,11 @@ impl Redaction {
             if let Some(json_type) = json_type {
                 json_type.clone_into(&mut Arc::make_mut(&mut shown).columns[at].json_type);
             }
+        }
+        let is_removed =
+            |column: &Column| self.masks.removes(Some(&table.table), aliases, &column.name);
+        if table.columns.iter().any(is_removed) {
+            Arc::make_mut(&mut shown).columns.retain(|column| !is_removed(column));
         }
         shown
     }

@@ -142,8 +142,10 @@ impl StreamContext {
     /// shards.
     pub(super) fn reassigns_rows(&self, change: &ChangeEvent<'_>) -> bool {
         let receives = |table| {
+            let aliases = self.aliases_of(change);
+            let aliases = aliases.as_deref();
             self.redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table))
-                && (self.rules.show(change, None) || self.rules.selects_table(table, None))
+                && (self.rules.show(change, aliases) || self.rules.selects_table(table, aliases))
         };
         self.shard.is_some()
             && sharding::changes_key(change)

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::decode::ChangeEvent;
+use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_cdc::rules::{Aliases, TOMBSTONES, version_of};
 use highwater_connector::TableKey;
 use highwater_kafka::KafkaError;
@@ -38,6 +38,8 @@ enum Loaded {
     /// it is repeated for the next record that contains a row.
     Undescribed {
         has_waited: bool,
+        /// The names of the previous version, for DDL records and snapshot marks.
+        earlier: Option<Arc<Aliases>>,
     },
 }
 
@@ -78,7 +80,14 @@ impl TableAliases {
     /// Returns the former names of a record's table and columns. Returns `None` if they are not
     /// loaded, or if the schema topic does not describe the table.
     pub(crate) fn of(&self, change: &ChangeEvent<'_>) -> Option<Arc<Aliases>> {
-        self.of_version(version_of(change)?)
+        match (self.lookup(version_of(change)?)?, change.operation) {
+            (Loaded::Found(aliases), _) => Some(aliases),
+            (
+                Loaded::Undescribed { earlier, .. },
+                Operation::Ddl | Operation::SnapshotBegin | Operation::SnapshotEnd,
+            ) => earlier,
+            _ => None,
+        }
     }
 
     pub(crate) fn of_version(&self, version: (&str, u32)) -> Option<Arc<Aliases>> {
@@ -95,7 +104,7 @@ impl TableAliases {
         let has_row = change.table_key().is_some();
         let is_missing = match self.lookup((table, version)) {
             None => true,
-            Some(Loaded::Undescribed { has_waited }) => has_row && !has_waited,
+            Some(Loaded::Undescribed { has_waited, .. }) => has_row && !has_waited,
             Some(Loaded::Found(_)) => false,
         };
         is_missing.then(|| MissingAliases {
@@ -120,9 +129,13 @@ impl TableAliases {
             topic.get(key, if *has_row { self.wait } else { Duration::ZERO }).await;
             topic.aliases(key)
         };
-        let loaded = aliases.map_or(Loaded::Undescribed { has_waited: *has_row }, |aliases| {
-            Loaded::Found(Arc::new(aliases))
-        });
+        let loaded = match aliases {
+            Some(aliases) => Loaded::Found(Arc::new(aliases)),
+            None => {
+                let earlier = topic.aliases_before(key).map(Arc::new);
+                Loaded::Undescribed { has_waited: *has_row, earlier }
+            }
+        };
         let mut all = self.loaded.write();
         all.entry(key.table.clone()).or_default().insert(key.version, loaded);
         // Replaced instead of removed, because a record that is being processed relies on them.

@@ -119,6 +119,11 @@ impl SchemaTopic {
         self.known.read().aliases(key)
     }
 
+    /// Returns the other names of the table version before `key`.
+    pub(crate) fn aliases_before(&self, key: &TableKey) -> Option<Aliases> {
+        self.known.read().aliases_before(key)
+    }
+
     /// Returns the other names of all known tables and their key columns, merged into one value.
     /// Used to mask the key of a tombstone, which may not name its table.
     pub(crate) fn merged_aliases(&self) -> Aliases {

@@ -269,11 +269,52 @@ async fn a_rule_reaches_partitions_and_follows_a_renamed_column() {
 #[tokio::test]
 async fn excluding_a_copy_does_not_exclude_the_table_that_it_replaces() {
     let mut source = Source::new();
+    source.insert("orders#T", "1:note=first");
     source.insert("copy#A", "1:note=early");
     source.insert("orders#A", "1:note=late");
     let rule = json!({"action": "exclude", "filter": {"objectNames": ["public.copy"]}});
-    let all = source.serve(json!({"rules": [rule]})).await.backlog("").await;
-    assert_eq!(rows(&all), [json!({"note": "late"})]);
+    let server = source.serve(json!({"rules": [rule]})).await;
+    let all = server.backlog("").await;
+    assert_eq!(rows(&all), [json!({"note": "first"}), json!({"note": "late"})]);
+    let status = server.get("/highwater/v1/streams/orders").await.1;
+    assert!(status.to_string().contains("no longer applies to public.orders"), "{status}");
+}
+
+#[tokio::test]
+async fn a_table_rule_follows_renames_for_rows_and_ddl_also_on_another_server() {
+    for parents in [["", "", ""], ["<orders#P", "<sales#P", "<deals#P"]] {
+        let names = if parents[0].is_empty() { ["orders", "sales", "deals"] } else { ["eu"; 3] };
+        let table = |step: usize| format!("{}#T{}", names[step], parents[step]);
+        let mut source = Source::new();
+        source.insert(&table(0), "1:note=a");
+        source.insert(&table(1), "1:note=b");
+        source.insert(&table(1), "1:note=c 2:more=c");
+        source.insert(&table(2), "1:note=d 2:more=d");
+        source.insert("other#O", "1:note=other");
+        let rules =
+            |action| json!([{"action": action, "filter": {"objectNames": ["public.orders"]}}]);
+        let server = source.serve(json!({"rules": rules("include")})).await;
+        let all = server.backlog("").await;
+        assert_eq!(rows(&all).len(), 4);
+        assert!(json!(all).to_string().contains("column_added"));
+        let other_server = Server::start(&source.log, super::client::config()).await;
+        assert_eq!(other_server.backlog(&format!("begin={}", pos(&all[3]))).await, all[4..]);
+        let patch = json!({"rules": rules("exclude")});
+        assert_eq!(server.send("PATCH", "/services/v2/stream/orders", &patch).await.0, 200);
+        let rest = server.backlog("").await;
+        assert!(rest.iter().all(|record| record["qual_table"] == "public.other"), "{rest:?}");
+        assert_eq!(rows(&rest).len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_removed_column_is_in_no_row_under_any_name() {
+    let mut source = Source::new();
+    source.insert("orders#T", "1:note=a 2:card=secret");
+    source.insert("sales#T", "1:note=a 2:number=secret");
+    let masks = json!([{"table": "public.orders", "column": "card", "remove": true}]);
+    let all = source.serve(json!({"masks": masks})).await.backlog("").await;
+    assert_eq!(rows(&all), [json!({"note": "a"}), json!({"note": "a"})]);
 }
 
 #[tokio::test]
