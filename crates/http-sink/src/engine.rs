@@ -162,7 +162,9 @@ impl Engine {
     ) -> Result<(), ConnectorError> {
         let settings = &self.client.settings;
         let request = Request::new(batch, settings.body);
-        let (mut backoff, mut failures) = (settings.backoff.clone(), self.state().health.begin());
+        let mut backoff = settings.backoff.clone();
+        let mut failures =
+            Failures::new(batch.iter().map(|message| *message.failed.lock()).min().flatten());
         loop {
             let response = self.attempt(serial, &request, &mut failures).await;
             let is_exhausted = settings.max_attempts.is_some_and(|limit| failures.counted >= limit);
@@ -193,6 +195,8 @@ impl Engine {
                 (outcome, _, [_, _, ..])
                     if outcome == ResponseOutcome::Rejected || is_exhausted || is_suspect =>
                 {
+                    // The other half's success then shows that the receiver works.
+                    batch.iter().for_each(|message| *message.failed.lock() = failures.since);
                     self.state().queue.split(batch);
                     return Ok(());
                 }
@@ -218,13 +222,14 @@ impl Engine {
         while !self.begin_request(serial) {
             sleep(CHECK_INTERVAL).await;
         }
+        let sent = self.state().health.send();
         let response = self.client.send(request).await;
         self.context.note_attempt(response.attempt.clone());
         let mut state = self.state();
         match response.outcome {
-            ResponseOutcome::Delivered => state.health.succeed(),
+            ResponseOutcome::Delivered => state.health.succeed(sent),
             ResponseOutcome::Retry => {
-                state.health.fail(failures, response.attempt.status);
+                state.health.fail(failures, sent, response.attempt.status);
                 let requested = Instant::now() + response.retry_after.unwrap_or_default();
                 state.not_before = state.not_before.max(requested);
             }

@@ -1,13 +1,18 @@
 //! The HTTP sink's errors. Their messages show only the scheme, host and port of the URL, and never
 //! include a response body.
 
+use highwater_cdc::decode::key_columns;
 use highwater_connector::remedy::Action;
+use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
 use highwater_net::http::StatusCode;
 
+use crate::encode::decode;
 use crate::settings::{MAX_REJECTIONS, RETRIED, SECRETS, URL};
 
 const KEPT: &str = "all records; the offsets do not advance past one that was not delivered";
+
+const MAX_KEY_CHARS: usize = 200;
 
 pub(crate) fn invalid(Problem { key, message }: Problem) -> ConnectorError {
     let (what, remedy) = (format!("{key} {message}"), format!("correct {key}"));
@@ -62,8 +67,20 @@ fn stopped(what: String, remedy: String) -> ConnectorError {
     ConnectorError::stop("HTTP_SINK_REFUSED", ErrorKind::Sink, what, remedy).keeping(KEPT)
 }
 
+/// Names a change by its table and key, and any other record by its place.
+fn describe(record: &LogRecord) -> String {
+    let LogRecord { from, offset, key, .. } = record;
+    let Some(table) = decode(record).and_then(|change| change.table) else {
+        return format!("record {from}@{offset}");
+    };
+    let key = key.as_deref().and_then(key_columns).map(|key| {
+        format!(" with key {}", row_data(format_args!("{:.MAX_KEY_CHARS$}", key.get())))
+    });
+    format!("the record of {table}{} (offset {offset} of {from})", key.unwrap_or_default())
+}
+
 pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
-    let what = format!("record {}@{} {why}", record.from, record.offset);
+    let what = format!("{} {why}", describe(record));
     let remedy = format!(
         "make the receiver accept the record and restart the connector; or move such records to a \
          dead-letter topic: {patch}",
@@ -78,4 +95,20 @@ pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
 
 pub(crate) fn panicked() -> ConnectorError {
     ConnectorError::again("TASK_PANICKED", ErrorKind::Sink, "a request panicked").keeping(KEPT)
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::text::{hide_row_data, show_row_data};
+
+    use super::*;
+    use crate::encode::tests::change_record;
+
+    #[test]
+    fn a_bad_change_is_named_by_its_table_and_by_its_key_as_row_data() {
+        let what = bad_record(&change_record(serde_json::json!({"op": "c"})), "failed").what;
+        let expected = r#"the record of s.t with key {"id":1} (offset 19 of shop-0) failed"#;
+        assert_eq!(show_row_data(&what), expected);
+        assert!(!hide_row_data(&what).contains(r#""id""#));
+    }
 }

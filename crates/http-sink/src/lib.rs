@@ -46,7 +46,7 @@ use highwater_connector::{
 
 pub use allowed_urls::{ALLOWED_URLS, AllowedUrls};
 use manual::ManualSender;
-use settings::{MASKS, RULES, Settings, json_list};
+use settings::{MASKS, Mode, RULES, Settings, json_list};
 
 /// The HTTP sink plugin.
 pub struct HttpSink {
@@ -100,7 +100,14 @@ impl SinkConnector for HttpSink {
     }
 
     fn replay(&self, config: &Config) -> Replay {
-        match self.settings(config).and_then(ManualSender::new) {
+        let settings = self.settings(config);
+        if let Ok(settings) = &settings
+            && settings.mode == Some(Mode::Copy)
+        {
+            // An old change must not overwrite a newer row. Single rows come without snapshot marks.
+            return Replay::Reread { removes_rows: !settings.is_per_row() };
+        }
+        match settings.and_then(ManualSender::new) {
             Ok(sender) => Replay::Resend(Box::new(sender)),
             Err(_) => Replay::Unsupported("its configuration is invalid"),
         }

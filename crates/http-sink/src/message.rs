@@ -11,12 +11,14 @@ use bytes::Bytes;
 use highwater_cdc::decode::{ChangeEvent, Operation, hw_header};
 use highwater_connector::{DataError, Hw, LogRecord, SchemaAndValue, SinkRecord, Value, text};
 use highwater_data::JsonConverter;
+use parking_lot::Mutex;
 use reqwest::Url;
 use ring::digest;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, json};
 
+use crate::retry::Moment;
 use crate::settings::Body;
 
 /// A record that is ready to be sent.
@@ -34,6 +36,8 @@ pub(crate) struct Message {
     pub(crate) route: Route,
     /// The original record, kept for the dead-letter topic.
     pub(crate) record: LogRecord,
+    /// The failure of a batch that had this message and was split.
+    pub(crate) failed: Mutex<Option<Moment>>,
 }
 
 /// The parts of a request, other than its body, that depend on the record.
@@ -79,7 +83,14 @@ impl Message {
             json = [head.as_bytes(), &key, br#","value":"#, &json, b"}"].concat().into();
         }
         let order_key = order_key(original, hw.as_ref(), stored);
-        Ok(Self { id, order_key, json, route: Route::default(), record: detached(original) })
+        Ok(Self {
+            id,
+            order_key,
+            json,
+            route: Route::default(),
+            record: detached(original),
+            failed: Mutex::default(),
+        })
     }
 
     /// Gives a message that was built from a rewritten record the order and the dead letter of the

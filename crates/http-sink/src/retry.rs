@@ -9,19 +9,34 @@ pub(crate) const fn may_concern_record(status: u16) -> bool {
     !matches!(status, 429 | 502..=504)
 }
 
+/// A point in the order of one task's attempts and failures.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Moment(u64);
+
 /// The results of all requests of one task.
 #[derive(Default)]
 pub(crate) struct ReceiverHealth {
-    accepted: u64,
+    now: Moment,
+    /// The start of the newest attempt that was accepted.
+    accepted: Moment,
+    /// The latest failure of records that had not failed before.
+    new_failure: Moment,
     consecutive_failures: u64,
-    /// Whether a request that was first sent after the last success has failed.
-    is_doubtful: bool,
+}
+
+/// The start of one attempt.
+#[derive(Clone, Copy)]
+pub(crate) struct Sent {
+    at: Moment,
+    /// The start of the newest attempt that had been accepted by then.
+    accepted: Moment,
 }
 
 /// The failed attempts of one request.
+#[derive(Default)]
 pub(crate) struct Failures {
-    /// The number of accepted requests at the previous failure, or before the first attempt.
-    accepted: u64,
+    /// The first failure of these records since the receiver last proved to work.
+    pub(crate) since: Option<Moment>,
     /// The status that this request got while the receiver accepted others.
     own_status: Option<u16>,
     pub(crate) total: u64,
@@ -29,28 +44,48 @@ pub(crate) struct Failures {
     pub(crate) counted: u64,
 }
 
+impl Failures {
+    /// Starts the account of a request. `since` is the failure of the batch from which it was split.
+    pub(crate) fn new(since: Option<Moment>) -> Self {
+        Self { since, ..Self::default() }
+    }
+}
+
 impl ReceiverHealth {
-    /// Starts the account of a request that is about to be sent for the first time.
-    pub(crate) const fn begin(&self) -> Failures {
-        Failures { accepted: self.accepted, own_status: None, total: 0, counted: 0 }
+    const fn tick(&mut self) -> Moment {
+        self.now.0 += 1;
+        self.now
     }
 
-    pub(crate) fn succeed(&mut self) {
-        *self = Self { accepted: self.accepted + 1, ..Self::default() };
+    pub(crate) const fn send(&mut self) -> Sent {
+        Sent { at: self.tick(), accepted: self.accepted }
     }
 
-    /// Notes a failed attempt. It counts if the receiver has accepted another request since the
-    /// previous attempt. On a quiet topic, repeats of that answer count until a new request fails too.
-    pub(crate) fn fail(&mut self, request: &mut Failures, status: Option<u16>) {
-        let has_accepted = request.accepted != self.accepted;
+    pub(crate) fn succeed(&mut self, sent: Sent) {
+        self.accepted = self.accepted.max(sent.at);
+        self.consecutive_failures = 0;
+    }
+
+    /// Notes a failed attempt. It counts if another request was sent and accepted between an earlier
+    /// failure and this attempt. A success that merely overlaps proves nothing, because an outage can
+    /// begin or end among concurrent requests.
+    ///
+    /// On a quiet topic, repeats of a counted answer count until a new request fails too.
+    pub(crate) fn fail(&mut self, request: &mut Failures, sent: Sent, status: Option<u16>) {
+        let now = self.tick();
+        let has_accepted = request.since.is_some_and(|since| sent.accepted > since);
         self.consecutive_failures += 1;
-        self.is_doubtful |= request.total == 0 && !has_accepted;
+        if request.since.is_none() {
+            (request.since, self.new_failure) = (Some(now), now);
+        }
         if has_accepted {
+            request.since = Some(now);
             request.own_status = status.filter(|status| may_concern_record(*status));
         }
-        let is_repeat = status.is_some() && request.own_status == status && !self.is_doubtful;
+        let is_doubtful = self.new_failure > self.accepted;
+        let is_repeat = status.is_some() && request.own_status == status && !is_doubtful;
         request.counted += u64::from(has_accepted && status != Some(429) || is_repeat);
-        (request.total, request.accepted) = (request.total + 1, self.accepted);
+        request.total += 1;
     }
 
     pub(crate) const fn is_down(&self) -> bool {
@@ -65,6 +100,7 @@ mod tests {
     #[test]
     fn attempts_count_only_while_the_receiver_accepts_other_requests() {
         // x: the request fails. +: another one succeeds. -: a new one fails.
+        // ( and ): another one is sent and accepted. [ and ]: the request is sent and fails.
         for (history, status, counted) in [
             ("xxxx", Some(500), 0),
             ("xxx+xx", Some(500), 2),
@@ -73,15 +109,26 @@ mod tests {
             ("x+xxx", Some(503), 1),
             ("x+xx+xx", None, 2),
             ("x+x+x", Some(429), 0),
+            ("([)]xxx", Some(500), 0),
+            ("(x)xxx", Some(500), 0),
+            ("x[+]", None, 0),
+            ("x(x)xx", Some(500), 2),
         ] {
             let mut health = ReceiverHealth::default();
-            health.succeed();
-            let mut request = health.begin();
+            let (mut own, mut other) = (health.send(), health.send());
+            health.succeed(other);
+            let mut request = Failures::default();
             for event in history.chars() {
                 match event {
-                    'x' => health.fail(&mut request, status),
-                    '+' => health.succeed(),
-                    _ => health.fail(&mut health.begin(), status),
+                    'x' | '[' => own = health.send(),
+                    '+' | '-' | '(' => other = health.send(),
+                    _ => {}
+                }
+                match event {
+                    'x' | ']' => health.fail(&mut request, own, status),
+                    '+' | ')' => health.succeed(other),
+                    '-' => health.fail(&mut Failures::default(), other, status),
+                    _ => {}
                 }
             }
             assert_eq!(request.counted, counted, "{history} {status:?}");

@@ -23,6 +23,7 @@ pub(crate) const URL: &str = "http.url";
 pub(crate) const SECRETS: &str = "http.signing.secrets";
 const HEADERS: &str = "http.headers.";
 pub(crate) const PATH: &str = "http.url.path";
+const MODE: &str = "http.mode";
 const METHOD: &str = "http.method";
 const DELETE_METHOD: &str = "http.delete.method";
 pub(crate) const RULES: &str = "http.rules";
@@ -47,6 +48,10 @@ pub(crate) const KEYS: &[ConfigKey] = &keys! {
     /// URL that receives the requests. It must match a prefix in the server setting
     /// `worker.allowed_urls`. A user and password in the URL are sent as basic authentication.
     URL: Text, None, High;
+    /// Purpose of the webhook. `events` sends only the application's changes, never a snapshot's rows,
+    /// and starts now. `copy` keeps the receiver equal to the selected rows. Empty: the topic's records
+    /// are sent as they are.
+    MODE: Choice(&["", "events", "copy"]), Some(""), High;
     /// Path that is appended to `http.url` for each record, such as `/{table}/{key}`. The placeholders
     /// are `{topic}`, `{schema}`, `{table}`, `{key}` and `{key.COLUMN}`. It cannot be used with batches.
     PATH: Text, Some(""), Medium;
@@ -134,6 +139,13 @@ pub(crate) enum Body {
     Batch,
 }
 
+/// The purpose of a webhook that does more than pass records on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mode {
+    Events,
+    Copy,
+}
+
 /// The sink's validated configuration. It does not implement `Debug`, because it contains secrets.
 pub(crate) struct Settings {
     pub(crate) url: Url,
@@ -141,6 +153,7 @@ pub(crate) struct Settings {
     pub(crate) origin: String,
     pub(crate) allowed: AllowedUrls,
     pub(crate) path: Option<PathTemplate>,
+    pub(crate) mode: Option<Mode>,
     method: Method,
     delete_method: Option<Method>,
     pub(crate) rules: Rules,
@@ -188,12 +201,26 @@ impl Settings {
             );
             return Err(Problem::new(MAX_ATTEMPTS, why));
         }
+        let mode = match config.text(MODE) {
+            "events" => Some(Mode::Events),
+            "copy" => Some(Mode::Copy),
+            _ => None,
+        };
+        let rules = parsed_list(config, RULES, Rules::from_json)?;
+        if mode == Some(Mode::Copy) && rules.filters_changes() {
+            let why = format!(
+                "cannot have operationTypes or changedColumns with {MODE}=copy, because a copy needs \
+                 every change of its rows"
+            );
+            return Err(Problem::new(RULES, why));
+        }
         Ok(Self {
+            mode,
             allowed: allowed.clone(),
             path,
             method: method(METHOD).unwrap_or(Method::POST),
             delete_method: method(DELETE_METHOD),
-            rules: parsed_list(config, RULES, Rules::from_json)?,
+            rules,
             masks: parsed_list(config, MASKS, Masks::from_json)?,
             typed_values: config.flag(TYPED_VALUES),
             max_attempts,
@@ -260,6 +287,7 @@ impl Settings {
     /// Returns true if a request depends on a change's table, operation or columns.
     pub(crate) fn reads_changes(&self) -> bool {
         self.needs_descriptions()
+            || self.mode.is_some()
             || self.body == Body::Row
             || self.path.is_some()
             || self.delete_method.is_some()
@@ -271,6 +299,7 @@ impl Settings {
             (MASKS, !self.masks.is_empty()),
             (TYPED_VALUES, self.typed_values),
             (BODY, self.body == Body::Row),
+            (MODE, self.mode.is_some()),
         ];
         used.into_iter().find_map(|(key, is_used)| is_used.then_some(key))
     }

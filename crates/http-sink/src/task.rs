@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    ConnectorError, Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
+    Begin, ConnectorError, Fact, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
     SinkRecord, SinkTask, TopicPartition,
 };
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::encode::{EncodeError, Encoder};
 use crate::engine::{Engine, State};
 use crate::error;
-use crate::settings::Settings;
+use crate::settings::{Mode, Settings};
 
 /// The time that requests in flight get to finish when the task stops or loses partitions.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,6 +89,26 @@ impl SinkTask for HttpTask {
             if let Some(topics) = engine.context.side_topics() {
                 self.encoder.open(topic, topics).await?;
             }
+        }
+        Ok(())
+    }
+
+    fn begin(&self, _partition: &TopicPartition) -> Begin {
+        match self.client.settings.mode {
+            Some(Mode::Events) => Begin::Now,
+            Some(Mode::Copy) => Begin::Complete,
+            None => Begin::Earliest,
+        }
+    }
+
+    fn moved(
+        &mut self,
+        partition: &TopicPartition,
+        from: i64,
+        to: i64,
+    ) -> Result<(), ConnectorError> {
+        if to > from {
+            self.encoder.note_lost_records(&partition.topic);
         }
         Ok(())
     }
@@ -197,6 +217,8 @@ impl SinkTask for HttpTask {
         facts.extend((!warnings.is_empty()).then(|| ("warnings", warnings.join("\n"))));
         let drift: Vec<_> = self.encoder.drift.warnings.iter().map(String::as_str).collect();
         facts.extend((!drift.is_empty()).then(|| ("receiver_differs", drift.join("; "))));
+        let missed: Vec<_> = self.encoder.missed.warnings.iter().map(String::as_str).collect();
+        facts.extend((!missed.is_empty()).then(|| ("missed_changes", missed.join("; "))));
         facts
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::schema::SchemaAction;
 use highwater_connector::LogRecord;
 
 use super::{MAX_WARNINGS, row};
@@ -46,6 +47,37 @@ impl Drift {
             }
             _ => return,
         };
+        self.warn(warning);
+    }
+
+    /// Examines a selected change for what only a copy must be told.
+    pub(super) fn note_for_copy(&mut self, change: &ChangeEvent<'_>) {
+        let Some(table) = change.qualified_table() else { return };
+        if row::is_replaced_by_snapshot(change) {
+            self.warn(format!("the source could not deliver some changes of {table}"));
+        }
+        let actions = change.schema_change().ok().flatten().map(|change| change.actions);
+        for action in actions.into_iter().flatten() {
+            let what = match action {
+                SchemaAction::TableRenamed { from } => format!("{from} was renamed to {table}"),
+                SchemaAction::TableReplaced { .. } => format!("another table replaced {table}"),
+                SchemaAction::TableDropped => format!("{table} was dropped"),
+                SchemaAction::PartitionDetached { .. } => format!("{table} was detached"),
+                SchemaAction::KeyChanged { .. } => format!("the key of {table} changed"),
+                SchemaAction::ColumnRenamed { from, to, .. } => {
+                    format!("column {from} of {table} was renamed to {to}")
+                }
+                SchemaAction::ColumnDropped { name, .. }
+                | SchemaAction::ColumnRemoved { name, .. } => {
+                    format!("column {name} of {table} was removed")
+                }
+                _ => continue,
+            };
+            self.warn(format!("the receiver was not told that {what}"));
+        }
+    }
+
+    pub(super) fn warn(&mut self, warning: String) {
         if !self.warnings.contains(&warning) {
             tracing::warn!(cause = warning, "the receiver may differ from the source");
             if self.warnings.len() < MAX_WARNINGS {

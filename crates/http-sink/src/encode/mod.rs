@@ -3,11 +3,14 @@
 //!
 //! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
 //! the requests that stand for one row. `drift` warns of what those requests cannot express.
+//! `events` and `selection` hold the decisions of the two values of `http.mode`.
 
 mod drift;
+mod events;
 mod rewrite;
 mod row;
 mod schemas;
+mod selection;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +25,11 @@ use highwater_data::{DecimalFormat, JsonConverter, JsonOptions};
 use crate::error;
 use crate::message::{self, Message, Route, hashed, payload};
 use crate::path::PathValues;
-use crate::settings::{Body, PATH, RULES, Settings};
+use crate::settings::{Body, Mode, PATH, RULES, Settings};
 use drift::Drift;
+use events::MissedChanges;
 use schemas::Schemas;
+use selection::{Selected, Selection};
 
 const MAX_WARNINGS: usize = 20;
 
@@ -40,6 +45,8 @@ pub(crate) struct Encoder {
     converter: JsonConverter,
     schemas: Schemas,
     pub(crate) drift: Drift,
+    pub(crate) missed: MissedChanges,
+    selection: Selection,
     /// For each table whose latest update or delete a rule could not decide, the warning.
     undecided: BTreeMap<String, String>,
     /// Whether the worker has called `reads_raw`, which it does only if the connector has no
@@ -51,7 +58,9 @@ pub(crate) struct Encoder {
     gets_raw: AtomicBool,
 }
 
-fn decode(LogRecord { offset, key, value, headers, .. }: &LogRecord) -> Option<ChangeEvent<'_>> {
+pub(crate) fn decode(
+    LogRecord { offset, key, value, headers, .. }: &LogRecord,
+) -> Option<ChangeEvent<'_>> {
     let value = value.as_deref().map(|value| payload(value).map_or(value, str::as_bytes));
     ChangeEvent::decode(*offset, key.as_deref(), value, headers).ok()
 }
@@ -70,9 +79,16 @@ impl Encoder {
         };
         let converter = JsonConverter::new(options)
             .map_err(|why| error::invalid(Problem::new("value.converter", why.to_string())))?;
-        let (schemas, (undecided, gets_raw)) =
-            (Schemas::new(Arc::clone(&settings)), Default::default());
-        Ok(Self { settings, converter, schemas, drift: Drift::default(), undecided, gets_raw })
+        Ok(Self {
+            schemas: Schemas::new(Arc::clone(&settings)),
+            settings,
+            converter,
+            drift: Drift::default(),
+            missed: MissedChanges::default(),
+            selection: Selection::default(),
+            undecided: BTreeMap::new(),
+            gets_raw: AtomicBool::new(false),
+        })
     }
 
     pub(crate) fn reads_raw(&self, record: &LogRecord) -> bool {
@@ -90,8 +106,8 @@ impl Encoder {
     }
 
     pub(crate) fn warnings(&self) -> Vec<&str> {
-        let all =
-            self.drift.warnings.iter().chain(&self.schemas.warnings).chain(self.undecided.values());
+        let of_receiver = self.drift.warnings.iter().chain(&self.missed.warnings);
+        let all = of_receiver.chain(&self.schemas.warnings).chain(self.undecided.values());
         all.take(MAX_WARNINGS).map(String::as_str).collect()
     }
 
@@ -116,14 +132,60 @@ impl Encoder {
         };
         let aliases = aliases.as_deref();
         self.note_undecided(&change, aliases);
-        let is_selected = self.settings.rules.show(&change, aliases);
+        let messages = match self.select(original, &change, aliases) {
+            Selected::Nothing => Ok(Vec::new()),
+            Selected::Record => self.of_change(record, topic_id, &change, aliases),
+            // It also replaces the dead letter, so that a replay knows that a row must be removed.
+            Selected::Replacement(replacement) => {
+                let replacement = SinkRecord::raw(replacement);
+                match decode(&replacement.original) {
+                    Some(change) => self.of_change(&replacement, topic_id, &change, aliases),
+                    None => Err("is not valid JSON".to_owned()),
+                }
+            }
+        };
+        messages.map_err(EncodeError::BadRecord)
+    }
+
+    /// Applies the rules and the mode, and notes what the receiver lacks as a result.
+    fn select(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) -> Selected {
+        let (rules, is_resumed) = (&self.settings.rules, self.drift.is_resumed);
+        let selected = match self.settings.mode {
+            Some(Mode::Events) => {
+                let is_selected = rules.show(change, aliases);
+                self.missed.note((record, change), is_selected, is_resumed);
+                return (is_selected && events::is_event(change)).into();
+            }
+            Some(Mode::Copy) => self.selection.select(rules, (record, change), aliases, is_resumed),
+            None => rules.show(change, aliases).into(),
+        };
+        let is_selected = selected != Selected::Nothing;
         if self.settings.is_per_row() {
-            self.drift.note(original, &change, is_selected);
+            let replacement = match &selected {
+                Selected::Replacement(record) => decode(record),
+                _ => None,
+            };
+            self.drift.note(record, replacement.as_ref().unwrap_or(change), is_selected);
+            if is_selected && self.settings.mode == Some(Mode::Copy) {
+                self.drift.note_for_copy(change);
+            }
         }
-        if !is_selected {
-            return Ok(Vec::new());
+        selected
+    }
+
+    /// Notes that retention has deleted records of a topic before they were sent.
+    pub(crate) fn note_lost_records(&mut self, topic: &str) {
+        let warning = format!("retention deleted changes from topic {topic} before they were sent");
+        match self.settings.mode {
+            Some(Mode::Events) => self.missed.warn(warning),
+            Some(Mode::Copy) => self.drift.warn(warning),
+            None => {}
         }
-        self.of_change(record, topic_id, &change, aliases).map_err(EncodeError::BadRecord)
     }
 
     fn note_undecided(&mut self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) {
@@ -218,5 +280,27 @@ impl Encoder {
             self.settings.allowed.check(&url).map(|()| url).map_err(outside)
         });
         Ok(Route { is_delete, url: url.transpose()?, headers: Vec::new() })
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use highwater_connector::{LogRecord, TopicPartition};
+    use serde_json::{Value, json};
+
+    /// Returns a record of the table `s.t` with the key `{"id":1}`.
+    pub(crate) fn change_record(mut envelope: Value) -> LogRecord {
+        envelope["source"] = json!({"schema": "s", "table": "t"});
+        let is_snapshot = envelope["op"] == "r" || envelope["op"].to_string().contains("snapshot");
+        let lane = if is_snapshot { "" } else { r#""lane":"pg","# };
+        let hw = format!(r#"{{"v":1,"g":"07",{lane}"pos":"1","i":0,"tv":1}}"#);
+        LogRecord {
+            from: TopicPartition::new("shop", 0),
+            offset: 19,
+            timestamp: 0,
+            key: Some(r#"{"id":1}"#.into()),
+            value: Some(envelope.to_string().into()),
+            headers: vec![("hw".to_owned(), hw.into())],
+        }
     }
 }

@@ -2,12 +2,13 @@
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
 use highwater_cdc::rules::RowFormat;
+use highwater_cdc::schema::CHANGES_REPLACED;
 use serde_json::value::RawValue;
 
 use super::key_image;
 use super::rewrite::object;
 use crate::path::encoded;
-use crate::settings::{RULES, Settings};
+use crate::settings::{Mode, RULES, Settings};
 
 /// One request of a change.
 pub(super) struct Part {
@@ -28,11 +29,18 @@ pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec
         }
         operation if !is_per_row => vec![whole(operation)],
         Operation::Ddl | Operation::SnapshotBegin | Operation::SnapshotEnd => Vec::new(),
+        Operation::Truncate if settings.mode == Some(Mode::Copy) => {
+            return Err("is a TRUNCATE, which a request for one row cannot express, so the \
+                        receiver's rows must be removed by hand"
+                .to_owned());
+        }
         Operation::Truncate => {
             return Err(format!(
                 "is a TRUNCATE, which a request for one row cannot express; {RULES} can exclude it"
             ));
         }
+        // It has no row that could be repaired, and both modes warn of it.
+        Operation::Gap if settings.mode.is_some() && is_replaced_by_snapshot(change) => Vec::new(),
         Operation::Gap => {
             return Err("stands for a row that the source could not deliver".to_owned());
         }
@@ -41,6 +49,11 @@ pub(super) fn parts(change: &ChangeEvent<'_>, settings: &Settings) -> Result<Vec
         }
         operation => vec![whole(operation)],
     })
+}
+
+/// Returns true for the gap that stands for changes which the source lost to DDL.
+pub(super) fn is_replaced_by_snapshot(change: &ChangeEvent<'_>) -> bool {
+    change.envelope.code.as_deref() == Some(CHANGES_REPLACED)
 }
 
 /// Returns an update's old key, if it differs from the new one.

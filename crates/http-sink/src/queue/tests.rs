@@ -46,6 +46,7 @@ fn message(partition: i32, offset: i64, order_key: Option<u64>, bytes: usize) ->
         order_key,
         json: vec![0; bytes].into(),
         route: Default::default(),
+        failed: Default::default(),
         record,
     }
 }

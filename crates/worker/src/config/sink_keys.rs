@@ -244,6 +244,15 @@ impl SinkSettings {
                 return Err(vec![Problem::new(BEGIN, what)]);
             }
             "now" => Some(Begin::Now),
+            _ if config.given(TOPICS_REGEX).is_some()
+                && properties
+                    .get("http.mode")
+                    .is_some_and(|it| it.trim().eq_ignore_ascii_case("events")) =>
+            {
+                let what = "must be earliest with topics.regex and http.mode=events, which would \
+                            otherwise start now; or list the topics";
+                return Err(vec![Problem::new(BEGIN, what)]);
+            }
             _ => None,
         };
         Ok(Self { consumer, begin, dead_letters })

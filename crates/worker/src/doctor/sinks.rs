@@ -17,17 +17,31 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let pending = herder.pending_dead_letters(name).filter(|count| *count > 0);
     let warnings = herder.sink_warnings(&plan).await;
     let findings = pending.map(of_dead_letters).into_iter().chain(of_receiver(herder, name));
+    let findings = findings.chain(of_missed_changes(herder, name));
     findings.chain(warnings.into_iter().map(of_rule)).collect()
 }
 
-fn of_receiver(herder: &Herder, name: &str) -> Option<Finding> {
-    let (_, tasks) = herder.runners.statuses(name).0?;
+fn task_fact(herder: &Herder, connector: &str, name: &str) -> Option<String> {
+    let (_, tasks) = herder.runners.statuses(connector).0?;
     let mut facts = tasks.into_values().flat_map(|task| task.facts);
-    let (_, what) = facts.find(|(fact, _)| *fact == "receiver_differs")?;
+    facts.find(|(fact, _)| *fact == name).map(|(_, value)| value)
+}
+
+fn of_missed_changes(herder: &Herder, name: &str) -> Option<Finding> {
     Some(Finding::new(
         Severity::Warning,
         "WEBHOOK_COPY_DIFFERS",
-        what,
+        task_fact(herder, name, "missed_changes")?,
+        "a webhook for events gets no snapshot in place of missed changes",
+        format!("compare the receiver with the source, then clear this warning with: {RESTART}"),
+    ))
+}
+
+fn of_receiver(herder: &Herder, name: &str) -> Option<Finding> {
+    Some(Finding::new(
+        Severity::Warning,
+        "WEBHOOK_COPY_DIFFERS",
+        task_fact(herder, name, "receiver_differs")?,
         "a receiver that keeps a copy of the table may differ from the source",
         format!("repair the copy, then clear this warning with: {RESTART}"),
     ))

@@ -1,12 +1,12 @@
 //! Checks a sink's settings against the tables of the topics that it reads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::encode::ValueModes;
 use highwater_cdc::rules::{self, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Rules, Warning};
-use highwater_connector::{OwnRecord, SideTopics as _, TableDescription};
+use highwater_connector::{OwnRecord, Problem, Replay, SideTopics as _, TableDescription};
 use tokio::time::timeout;
 
 use super::{Herder, Refusal};
@@ -17,6 +17,26 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Herder {
+    /// Returns the warnings that are errors for a sink that keeps a copy: without the old row, it cannot
+    /// complete a row that enters its rules.
+    pub(crate) fn copy_problems(plan: &Plan, warnings: &[Warning]) -> Vec<Problem> {
+        let keeps_copy = || {
+            plan.sink().is_some_and(|sink| {
+                matches!(sink.connector.replay(&sink.config), Replay::Reread { .. })
+            })
+        };
+        let fixes: BTreeSet<&str> = warnings.iter().filter_map(|it| it.sql.as_deref()).collect();
+        if fixes.is_empty() || !keeps_copy() {
+            return Vec::new();
+        }
+        let what = format!(
+            "tests columns whose old values the source does not log, which a copy needs; run in the \
+         source database: {}",
+            Vec::from_iter(fixes).join(" ")
+        );
+        vec![Problem::new("http.rules", what)]
+    }
+
     /// Returns the warnings about a sink's rules and masks (rule U5). Other checks report a log or a
     /// source that is unavailable.
     pub(crate) async fn sink_warnings(&self, plan: &Plan) -> Vec<Warning> {

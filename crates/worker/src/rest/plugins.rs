@@ -12,7 +12,7 @@ use super::findings::KeyedFinding;
 use super::request::{Body, Configuration, Params, Segments, truth};
 use super::{Answer, App, config_keys};
 use crate::config::keys;
-use crate::herder::{Refusal, ResourceKind};
+use crate::herder::{Herder, Refusal, ResourceKind};
 use crate::plugins::{Part, Plugin, Properties, VERSION, kinds};
 
 /// Query parameters of the plugin list. By default, only connectors are listed.
@@ -122,7 +122,12 @@ pub(crate) async fn validate(
     let plugin = herder.plugins.find(&class).ok_or_else(unknown)?;
     let mut unmasked = given.clone();
     let planned = herder.judged(name_of(&given), &mut unmasked).await;
-    let problems = planned.as_ref().err().cloned().unwrap_or_default();
+    let mut problems = planned.as_ref().err().cloned().unwrap_or_default();
+    let mut rule_warnings = Vec::new();
+    if let Ok(plan) = &planned {
+        rule_warnings = herder.sink_warnings(plan).await;
+        problems.extend(Herder::copy_problems(plan, &rule_warnings));
+    }
     if !problems.is_empty() {
         // Replaced whole, because a shortened value could hide a password from the masking.
         let long = given.values_mut().filter(|value| value.len() > MAX_ECHOED_BYTES);
@@ -136,7 +141,7 @@ pub(crate) async fn validate(
             verdict["highwater"]["unchanged"] = json!(is_stored);
         }
         let mut warnings = plan.warnings();
-        warnings.extend(herder.sink_warnings(plan).await.into_iter().map(|warning| warning.what));
+        warnings.extend(rule_warnings.into_iter().map(|warning| warning.what));
         if !warnings.is_empty() {
             verdict["highwater"]["warnings"] = json!(warnings);
         }

@@ -1,0 +1,222 @@
+//! Turns a change of a table into the change of its selected rows, for `http.mode=copy`. No I/O.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use highwater_cdc::baseline::is_baseline;
+use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
+use highwater_cdc::rules::{Aliases, Rules};
+use highwater_connector::{ColumnStates, LogRecord, STATES_HEADER};
+use serde_json::value::RawValue;
+
+use super::rewrite::object;
+use super::{decode, row};
+use crate::message::payload;
+
+/// What the receiver gets for a record.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Selected {
+    Nothing,
+    Record,
+    /// Another record at the same offset, such as the delete of a row that has left the rules.
+    Replacement(LogRecord),
+}
+
+impl From<bool> for Selected {
+    fn from(is_selected: bool) -> Self {
+        if is_selected { Self::Record } else { Self::Nothing }
+    }
+}
+
+/// Applies rules so that the receiver has exactly the rows that they select.
+#[derive(Default)]
+pub(super) struct Selection {
+    /// For each table that has had a snapshot mark, whether its first snapshot is still open.
+    in_first_snapshot: HashMap<String, bool>,
+}
+
+impl Selection {
+    /// `is_resumed` is true if an earlier run may have sent rows.
+    pub(super) fn select(
+        &mut self,
+        rules: &Rules,
+        (record, change): (&LogRecord, &ChangeEvent<'_>),
+        aliases: Option<&Aliases>,
+        is_resumed: bool,
+    ) -> Selected {
+        let is_shown = rules.show(change, aliases);
+        let Some(table) = change.qualified_table() else { return is_shown.into() };
+        match change.operation {
+            Operation::SnapshotBegin | Operation::SnapshotEnd => {
+                let is_first = change.operation == Operation::SnapshotBegin
+                    && !is_resumed
+                    && !self.in_first_snapshot.contains_key(table);
+                self.in_first_snapshot.insert(table.to_owned(), is_first);
+                is_shown.into()
+            }
+            // A migration can move a row out of the rules without an update, and a replay reads a
+            // row whose update never arrived.
+            Operation::SnapshotRow
+                if !is_shown
+                    && !is_baseline(&record.headers)
+                    && self.in_first_snapshot.get(table) != Some(&true)
+                    && rules.selects_table(table, aliases) =>
+            {
+                let key = change.key.and_then(key_columns).map(RawValue::get);
+                let delete = key.and_then(|key| with_rows(record, "d", Some(key), None));
+                delete.map_or(Selected::Nothing, Selected::Replacement)
+            }
+            Operation::Update if is_shown => {
+                of_update(rules, record, change, aliases).unwrap_or(Selected::Record)
+            }
+            _ => is_shown.into(),
+        }
+    }
+}
+
+/// Tests the old and the new row separately. Returns `None` if the update lacks them.
+fn of_update(
+    rules: &Rules,
+    record: &LogRecord,
+    change: &ChangeEvent<'_>,
+    aliases: Option<&Aliases>,
+) -> Option<Selected> {
+    if !rules.filters_values() && change.states.unchanged.is_empty() {
+        return Some(Selected::Record);
+    }
+    let before = change.envelope.before.map(RawValue::get);
+    let (after, states) = completed_row(change)?;
+    let with_states = |mut record: LogRecord| {
+        record.headers.retain(|(name, _)| name != STATES_HEADER);
+        if !states.is_empty() {
+            record.headers.push((STATES_HEADER.to_owned(), states.encode().into()));
+        }
+        record
+    };
+    let insert = with_states(with_rows(record, "c", None, Some(&after))?);
+    let old = before.or_else(|| change.key.and_then(key_columns).map(RawValue::get))?;
+    let mut delete = with_states(with_rows(record, "d", Some(old), None)?);
+    if let Some(old_key) = row::old_key(change) {
+        delete.key = Some(old_key.into());
+    }
+    // A row that a rule cannot test counts as selected, so at worst an absent row is deleted.
+    let shows = |record| decode(record).map(|change| rules.show(&change, aliases));
+    Some(match (shows(&delete)?, shows(&insert)?) {
+        (false, false) => Selected::Nothing,
+        (true, false) => Selected::Replacement(delete),
+        (false, true) => Selected::Replacement(insert),
+        (true, true) if states == change.states => Selected::Record,
+        (true, true) => {
+            Selected::Replacement(with_states(with_rows(record, "u", before, Some(&after))?))
+        }
+    })
+}
+
+/// Returns an update's new row with the unchanged values that its old row has, and the columns that
+/// it still lacks. The receiver does not have those values if the row has just become selected.
+fn completed_row(change: &ChangeEvent<'_>) -> Option<(String, ColumnStates)> {
+    let Image(mut columns) = Image::parse(change.envelope.after?)?;
+    let before = change.envelope.before.and_then(Image::parse);
+    let mut states = change.states.clone();
+    for (name, new) in &mut columns {
+        let old = before.as_ref().and_then(|before| before.value(name));
+        // Equal values are both placeholders.
+        if let Some(old) = old.filter(|old| *old != *new)
+            && let Some(index) = states.unchanged.iter().position(|column| column == &**name)
+        {
+            states.unchanged.remove(index);
+            *new = old;
+        }
+    }
+    Some((object(columns.iter().map(|(name, json)| (&**name, *json))), states))
+}
+
+/// Returns the record with another operation and other rows.
+fn with_rows(
+    record: &LogRecord,
+    operation: &str,
+    before: Option<&str>,
+    after: Option<&str>,
+) -> Option<LogRecord> {
+    let Image(members) = serde_json::from_str(payload(record.value.as_deref()?)?).ok()?;
+    let operation = format!("\"{operation}\"");
+    let rows = [("before", before.unwrap_or("null")), ("after", after.unwrap_or("null"))];
+    let others = members.iter().filter_map(|(name, json)| match &**name {
+        "before" | "after" => None,
+        "op" => Some(("op", operation.as_str())),
+        name => Some((name, *json)),
+    });
+    let value = Bytes::from(object(rows.into_iter().chain(others)));
+    Some(LogRecord { value: Some(value), ..record.clone() })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::encode::tests::change_record;
+
+    /// Returns the key and the envelope that the receiver gets.
+    fn sent(selection: &mut Selection, filter: &Value, record: &LogRecord) -> Option<Value> {
+        let rules = Rules::from_json(&json!([{"action": "include", "filter": filter}])).unwrap();
+        let change = decode(record).unwrap();
+        let sent = match selection.select(&rules, (record, &change), None, false) {
+            Selected::Nothing => return None,
+            Selected::Record => record.clone(),
+            Selected::Replacement(other) => other,
+        };
+        let unchanged = decode(&sent).unwrap().states.unchanged;
+        let [key, value] = [&sent.key, &sent.value]
+            .map(|part| serde_json::from_slice::<Value>(part.as_ref().unwrap()).unwrap());
+        Some(json!([value["op"], key["id"], value["before"], value["after"], unchanged]))
+    }
+
+    #[test]
+    fn an_update_deletes_a_row_that_leaves_the_rules_and_inserts_one_that_enters() {
+        let row = |id: u8, state: &str| json!({"id": id, "state": state});
+        let [on, off] = ["on", "off"].map(|state| row(1, state));
+        for filter in
+            [json!({"where": {"state": {"eq": "on"}}}), json!({"columnValues": {"state": ["on"]}})]
+        {
+            for (before, after, expected) in [
+                (&on, &on, Some(json!(["u", 1, on, on, []]))),
+                (&on, &off, Some(json!(["d", 1, on, null, []]))),
+                (&off, &on, Some(json!(["c", 1, null, on, []]))),
+                (&off, &off, None),
+                (&Value::Null, &off, Some(json!(["d", 1, {"id": 1}, null, []]))),
+                (&row(7, "on"), &off, Some(json!(["d", 7, row(7, "on"), null, []]))),
+            ] {
+                let update = change_record(json!({"op": "u", "before": before, "after": after}));
+                assert_eq!(sent(&mut Selection::default(), &filter, &update), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn a_row_that_enters_has_its_unchanged_large_values() {
+        let row = |state, text| json!({"id": 1, "state": state, "text": text});
+        let mut update = change_record(
+            json!({"op": "u", "before": row("off", "long"), "after": row("on", "?")}),
+        );
+        let states = ColumnStates { unchanged: vec!["text".into()], ..ColumnStates::default() };
+        update.headers.push((STATES_HEADER.to_owned(), states.encode().into()));
+        assert_eq!(
+            sent(&mut Selection::default(), &json!({"where": {"state": {"eq": "on"}}}), &update),
+            Some(json!(["c", 1, null, row("on", "long"), []]))
+        );
+    }
+
+    #[test]
+    fn only_a_second_read_deletes_the_rows_that_are_not_selected() {
+        let read = change_record(json!({"op": "r", "after": {"id": 1, "state": "off"}}));
+        let (filter, mut selection) =
+            (json!({"where": {"state": {"eq": "on"}}}), Selection::default());
+        for expected in [None, Some(json!(["d", 1, {"id": 1}, null, []]))] {
+            sent(&mut selection, &filter, &change_record(json!({"op": "snapshot_begin"})));
+            assert_eq!(sent(&mut selection, &filter, &read), expected);
+            sent(&mut selection, &filter, &change_record(json!({"op": "snapshot_end"})));
+        }
+        assert_eq!(sent(&mut selection, &json!({"objectNames": ["s.other"]}), &read), None);
+    }
+}
