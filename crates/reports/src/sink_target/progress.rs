@@ -42,6 +42,7 @@ impl Progress {
 pub(super) fn begins_at_end(sink: &Settings) -> bool {
     let is = |key, value| setting(sink, key).eq_ignore_ascii_case(value);
     is("begin", "now")
+        || is("http.mode", "events")
         || is("consumer.override.auto.offset.reset", "latest") && !is("begin", "snapshot")
 }
 
