@@ -45,6 +45,8 @@ pub struct DestinationRequest {
     pub secret: String,
     /// Whether the sink may replace the rows that a database has.
     pub overwrite: bool,
+    /// A webhook's purpose, `events` or `copy`. If it is empty, every record is sent as it is.
+    pub mode: String,
     /// Further secrets, under the names of the command's environment variables.
     pub variables: BTreeMap<String, String>,
 }

@@ -56,6 +56,8 @@ pub(super) struct Draft {
     /// The type of the destination.
     kind: String,
     overwrite: bool,
+    /// The purpose of a webhook.
+    mode: String,
 }
 
 impl Draft {
@@ -97,6 +99,7 @@ impl Draft {
             Step::Destination => {
                 text(fields, "kind").clone_into(&mut self.kind);
                 self.overwrite = fields.contains_key("overwrite");
+                text(fields, "mode").clone_into(&mut self.mode);
             }
         }
     }
@@ -210,6 +213,7 @@ impl Draft {
         destination.url = self.url(&self.kind).to_owned();
         destination.secret = self.secret(&self.kind).to_owned();
         destination.overwrite = self.overwrite;
+        destination.mode = self.mode.clone();
         destination.variables = self.secrets.clone();
         destination.variables.retain(|field, _| !field.ends_with("_secret"));
         request
@@ -231,6 +235,7 @@ impl Draft {
             "excluded_columns": self.effective_exclusions(),
             "kind": self.kind,
             "overwrite": self.overwrite,
+            "mode": self.mode,
         })
     }
 

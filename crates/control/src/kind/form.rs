@@ -35,6 +35,8 @@ pub struct Form {
     pub secret: Option<Field>,
     /// Further secrets, each as the name of its variable and a label.
     pub variables: &'static [(&'static str, &'static str)],
+    /// The values of the request's `mode`, each with a label. The first is the default.
+    pub modes: &'static [(&'static str, &'static str)],
     /// Whether the target is a database: its secret replaces the URL's password, and `--schema`,
     /// `--dry-run` and `--overwrite` apply to it.
     pub is_database: bool,
@@ -52,6 +54,7 @@ impl Form {
             example: "",
             secret: None,
             variables: &[],
+            modes: &[],
             is_database: false,
             passed: "The database passed the checks, and the server accepted the destination's settings.",
         }

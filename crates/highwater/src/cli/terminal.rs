@@ -1,7 +1,8 @@
 //! The user of the command line, as the operator of an operation.
 
-use std::io::IsTerminal as _;
+use std::io::{IsTerminal as _, Write as _};
 
+use highwater_control::error::CommandError;
 use highwater_control::operator::{Event, Operator, Progress};
 use highwater_control::text::safe;
 use highwater_pipeline::capture::SECRET_VARIABLE;
@@ -52,6 +53,17 @@ impl Operator for Terminal {
 
     fn ask_password(&self, prompt: &str) -> std::io::Result<String> {
         super::users::typed(prompt)
+    }
+
+    fn confirm(&self, question: &str) -> Result<Option<bool>, CommandError> {
+        // A question that is redirected to a file would make the command wait unseen.
+        if !self.can_prompt() || !std::io::stderr().is_terminal() {
+            return Ok(None);
+        }
+        write!(std::io::stderr(), "{question} [y/N] ")?;
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        Ok(Some(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")))
     }
 
     fn progress(&self) -> Box<dyn Progress + '_> {

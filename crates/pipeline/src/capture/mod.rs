@@ -101,8 +101,10 @@ impl Capture {
     pub async fn check(self, api: &dyn Server) -> Result<CheckedCapture, CommandError> {
         let mut plan = self.plan;
         let stored = existing(api.get(&path(&plan.name, "/config")).await)?;
+        let sink =
+            self.webhook.as_ref().map(|webhook| webhook.sink_name(&plan.name)).transpose()?;
         let printed = match &stored {
-            Some(stored) => sharing::share(api, &mut plan, stored, self.webhook.is_some()).await?,
+            Some(stored) => sharing::share(api, &mut plan, stored, sink.as_deref()).await?,
             None => None,
         };
         let config = checked_config(api, &mut plan, stored.as_ref()).await?;

@@ -184,9 +184,10 @@ impl Run<'_> {
         }
         let summary = match &self.request.destination {
             Destination::Stream => self.capture(None).await?,
-            Destination::Webhook(url) => {
-                self.capture(Some(WebhookRequest { url: url.clone(), ..WebhookRequest::default() }))
-                    .await?
+            Destination::Webhook { url, mode } => {
+                let settings = mode.iter().map(|mode| format!("http.mode={mode}")).collect();
+                let webhook = WebhookRequest { url: url.clone(), settings, ..Default::default() };
+                self.capture(Some(webhook)).await?
             }
             Destination::Copy { login, overwrite } => {
                 self.replicate(&login.url, *overwrite).await?

@@ -16,6 +16,13 @@ use crate::source::plan::SourceRequest;
 const STREAM: &str = "stream";
 const WEBHOOK: &str = "webhook";
 
+/// The values of a webhook's mode, with their labels.
+const MODES: &[(&str, &str)] = &[
+    ("", "Records: the rows, each change, and every later snapshot"),
+    ("events", "Events: only what the application does from now on"),
+    ("copy", "Copy: keep the receiver equal to the rows"),
+];
+
 /// Returns the form of each destination that a request can name.
 pub fn forms(kinds: &Kinds) -> Vec<Form> {
     let choice = Field::new(
@@ -38,6 +45,7 @@ pub fn forms(kinds: &Kinds) -> Vec<Form> {
         "Signing secret",
         "Begins with whsec_. Leave this empty to have one generated.",
     ));
+    webhook.modes = MODES;
     webhook.passed = "The database passed the checks, and the receiver accepted the test request.";
     [stream, webhook].into_iter().chain(kinds.targets().map(TargetKind::form)).collect()
 }
@@ -45,7 +53,7 @@ pub fn forms(kinds: &Kinds) -> Vec<Form> {
 /// The destination after its URL has been validated.
 pub(super) enum Destination {
     Stream,
-    Webhook(String),
+    Webhook { url: String, mode: Option<&'static str> },
     Copy { login: Box<Login>, overwrite: bool },
 }
 
@@ -98,7 +106,17 @@ impl Admitted {
             }
             None => {
                 variables.insert(SECRET_VARIABLE.to_owned(), destination.secret.trim().to_owned());
-                Destination::Webhook(url.to_owned())
+                let mode =
+                    MODES.iter().find(|(mode, _)| *mode == destination.mode).ok_or_else(|| {
+                        CommandError::unchanged(
+                            Exit::Usage,
+                            "REQUEST_INVALID",
+                            "the webhook's mode is unknown",
+                        )
+                        .remedy("use events or copy")
+                    })?;
+                let mode = Some(mode.0).filter(|mode| !mode.is_empty());
+                Destination::Webhook { url: url.to_owned(), mode }
             }
             Some(kind) => {
                 let is_database = kind.form().is_database;
@@ -142,7 +160,8 @@ impl Admitted {
         let source = shell_word(&self.login.shown);
         match &self.destination {
             Destination::Stream => format!("highwater capture {source}{flags} --count 0"),
-            Destination::Webhook(url) => {
+            Destination::Webhook { url, mode } => {
+                flags.extend(mode.map(|mode| option("--webhook-mode", mode)));
                 format!("highwater capture {source}{flags}{} --count 0", option("--webhook", url))
             }
             Destination::Copy { login, overwrite } => {

@@ -9,7 +9,6 @@ use highwater_control::server::tables::described_tables;
 use highwater_control::server::{Server, fetch};
 use serde_json::{Value, json};
 
-use crate::membership::webhook_name;
 use crate::source::lists;
 use crate::source::plan::{Plan, TABLES, tables_of};
 
@@ -49,14 +48,13 @@ pub(crate) async fn share(
     api: &dyn Server,
     plan: &mut Plan,
     stored: &Value,
-    has_webhook: bool,
+    webhook: Option<&str>,
 ) -> Result<Option<NameFilter>, CommandError> {
     let (name, key) = (plan.name.clone(), plan.key(TABLES));
     let requested = json!(plan.config(Some(stored))?);
-    let webhook = has_webhook.then(|| webhook_name(&name));
     if list(&requested, key).is_empty()
         || stored[key] == requested[key]
-        || !has_other_readers(api, &name, Some(&name), webhook.as_deref()).await
+        || !has_other_readers(api, &name, Some(&name), webhook).await
     {
         return Ok(None);
     }
@@ -64,7 +62,7 @@ pub(crate) async fn share(
     let config = json!(plan.config(Some(stored))?);
     let is_wider = list(&config, key).is_empty()
         || !lists::difference(list(&config, key), list(&requested, key)).is_empty();
-    if is_wider && has_webhook {
+    if is_wider && webhook.is_some() {
         let what = format!(
             "connector {name} has other readers, so the webhook would also get their tables"
         );

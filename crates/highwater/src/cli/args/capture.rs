@@ -53,6 +53,14 @@ pub(crate) struct CaptureArguments {
     /// secret is WEBHOOK_SECRET, or is generated. --begin now or earliest also applies to a new webhook.
     #[arg(long, value_name = "URL", conflicts_with = "print")]
     pub(crate) webhook: Option<String>,
+    /// Name of a further webhook, whose connector is SOURCE-NAME. Without it, another URL replaces
+    /// that of the first webhook.
+    #[arg(long, value_name = "NAME", requires = "webhook")]
+    pub(crate) webhook_name: Option<String>,
+    /// Purpose of the webhook. `events` sends only the application's changes from now on. `copy` keeps
+    /// the receiver equal to the selected rows. [default: send every record as it is]
+    #[arg(long, value_name = "MODE", requires = "webhook", value_parser = ["events", "copy"])]
+    pub(crate) webhook_mode: Option<String>,
     /// Any other setting of the webhook, such as http.body=row. Repeatable.
     #[arg(long, value_name = "KEY=VALUE", requires = "webhook")]
     pub(crate) webhook_set: Vec<String>,

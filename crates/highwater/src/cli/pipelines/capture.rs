@@ -73,6 +73,8 @@ fn webhook(arguments: &CaptureArguments) -> Option<WebhookRequest> {
     let mut webhook = WebhookRequest::default();
     webhook.url = arguments.webhook.clone()?;
     webhook.settings = arguments.webhook_set.clone();
+    webhook.settings.extend(arguments.webhook_mode.iter().map(|mode| format!("http.mode={mode}")));
+    webhook.name = arguments.webhook_name.clone();
     webhook.begin = arguments.begin.clone();
     Some(webhook)
 }
