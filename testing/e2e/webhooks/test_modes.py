@@ -38,7 +38,7 @@ class Modes(HttpSinkTest):
     def bodies(self, path):
         return b"".join(request.body for request in self.receiver.requests if path in request.path).decode()
 
-    def test_a_second_webhook_gets_only_events_and_another_url_is_announced(self):
+    def test_a_second_webhook_for_events(self):
         self.remove_later("webhook", "greeter")
         self.assertEqual(self.hook("hidden-all").returncode, 0)
         self.wait("the rows arrive", lambda: "second" in self.bodies("hidden-all"))
@@ -54,7 +54,7 @@ class Modes(HttpSinkTest):
         self.assertRegex(replaced.stderr, "replaces the URL.*--webhook-name")
         self.assertNotIn("hidden-", replaced.stdout + replaced.stderr)
 
-    def test_a_copy_equals_the_selected_rows_after_a_replay_and_a_rename(self):
+    def test_a_copy_stays_equal(self):
         copy, rejected = {}, {"bad"}
 
         def respond(request):
