@@ -94,6 +94,8 @@ open_enum! {
         Stale = "stale",
         /// The source or the sink excludes the table.
         LeftOut = "left_out",
+        /// The source or the sink has ceased to select the table. Its copy keeps its rows.
+        NoLongerUpdated = "no_longer_updated",
         /// The sink keeps no copy, and delivers the table's records.
         Selected = "selected",
         /// The evidence does not decide the state.

@@ -158,6 +158,9 @@ pub struct TableQuery {
     /// The table whose topic is wanted, if each table has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
+    /// Whether to add `versions`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub versions: Option<bool>,
 }
 
 /// The tables that a source has described.
@@ -169,6 +172,9 @@ pub struct SourceTables {
     /// The topic with the changes. Per-table topics need the parameter `table`.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub topic: Option<Option<String>>,
+    /// The names and ids in every version of every table, in the format of the schema topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub versions: Option<Vec<serde_json::Value>>,
 }
 
 /// A table's newest description.

@@ -16,8 +16,13 @@ use super::connector::{self, connect, heading, own};
 use super::visit::{Failure, Page, Visit};
 
 /// The states of the tables that need no attention, which are listed last.
-const SETTLED: [TableState; 4] =
-    [TableState::Following, TableState::Copied, TableState::Selected, TableState::LeftOut];
+const SETTLED: [TableState; 5] = [
+    TableState::Following,
+    TableState::Copied,
+    TableState::Selected,
+    TableState::LeftOut,
+    TableState::NoLongerUpdated,
+];
 
 pub(super) fn routes() -> Routes {
     Routes::new().route("/console/connectors/{name}/target", get(show).post(act))

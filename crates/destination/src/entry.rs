@@ -4,6 +4,8 @@ use std::ops::{Deref, DerefMut};
 
 use highwater_connector::{Hw, LogRecord, TopicPartition};
 
+use crate::selection::Omission;
+
 /// A queued record and its place in the source transaction. It dereferences to its decoded item.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -18,6 +20,8 @@ pub struct Entry<T> {
     pub is_boundary: bool,
     /// Whether the worker skipped a bad record just before this one.
     pub follows_skip: bool,
+    /// The new omission of the record's table, if the record has changed it.
+    pub(crate) omission: Option<Box<Omission>>,
 }
 
 impl<T: Default> Entry<T> {
@@ -31,7 +35,14 @@ impl<T: Default> Entry<T> {
             value: None,
             headers: Vec::new(),
         };
-        Self { record, hw: None, item: T::default(), is_boundary: true, follows_skip: false }
+        Self {
+            record,
+            hw: None,
+            item: T::default(),
+            is_boundary: true,
+            follows_skip: false,
+            omission: None,
+        }
     }
 }
 

@@ -8,6 +8,8 @@
 //! - [`Reader`] decodes records while the previous batch is being written.
 //! - [`Destination`] writes batches, and commits them with their checkpoints.
 //!
+//! [`selection`] narrows a shared trail to the tables and columns of one sink.
+//!
 //! No rollback is required. After any failure the destination is dropped, and the next task claims
 //! the checkpoints again. [`conformance`] has the scenarios that every sink must pass, and
 //! `testing/examples/json-destination` is a complete example.
@@ -32,6 +34,7 @@ mod progress;
 mod queue;
 mod reader;
 mod round;
+pub mod selection;
 mod sequencer;
 mod store;
 mod task;

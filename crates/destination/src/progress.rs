@@ -1,8 +1,12 @@
 //! The state that the writer and the destination report to their task.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 use tokio::sync::watch;
 
+use crate::selection::Omissions;
 use crate::{ErrorCodes, Result};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -27,6 +31,10 @@ pub(crate) struct Progress {
     pub(crate) handled: u64,
     pub(crate) phase: Phase,
     pub(crate) failure: Option<ConnectorError>,
+    /// The omissions that the target has confirmed.
+    pub(crate) omissions: Omissions,
+    /// The source's names of the tables that have a copy and are not selected.
+    pub(crate) departed: Arc<BTreeSet<String>>,
     rows: u64,
     facts: Vec<Fact>,
 }
@@ -46,7 +54,12 @@ impl Progress {
             Phase::AwaitingCommit => "Collecting changes for the next commit",
             Phase::AwaitingRecords => "Waiting for the rest of a source transaction",
         };
-        format!("{phase}; {} rows written", self.rows)
+        let departed = match (self.departed.first(), self.departed.len()) {
+            (None, _) => String::new(),
+            (Some(table), 1) => format!("; table {table} is no longer updated"),
+            (_, count) => format!("; {count} tables are no longer updated"),
+        };
+        format!("{phase}; {} rows written{departed}", self.rows)
     }
 
     pub(crate) fn facts(&self, duplicates: u64) -> Vec<Fact> {
@@ -56,7 +69,9 @@ impl Progress {
             ("duplicates_suppressed", duplicates),
         ];
         let counts = counts.into_iter().map(|(name, count)| (name, count.to_string()));
-        counts.chain(self.facts.iter().cloned()).collect()
+        let names: Vec<_> = self.departed.iter().map(String::as_str).collect();
+        let departed = (!names.is_empty()).then(|| ("tables_no_longer_updated", names.join(", ")));
+        counts.chain(self.facts.iter().cloned()).chain(departed).collect()
     }
 }
 
@@ -87,6 +102,11 @@ impl Reporter {
             true => Err(self.errors.interrupted("the task has stopped")),
             false => Ok(()),
         }
+    }
+
+    /// Returns the source's names of the tables that have a copy, but have left the selection.
+    pub fn departed_tables(&self) -> Arc<BTreeSet<String>> {
+        Arc::clone(&self.progress.borrow().departed)
     }
 
     /// Shows that the current call is checking or compacting tables.

@@ -8,6 +8,7 @@ use highwater_connector::{SinkContext, TopicPartition};
 use tokio::time::Instant;
 
 use crate::policy::Schedule;
+use crate::selection::Omissions;
 use crate::{CommitPolicy, Destination, Entry, Reporter, Result};
 
 /// The state of the batches that a destination has written since its last commit.
@@ -16,6 +17,8 @@ pub struct Round {
     checkpoints: BTreeMap<TopicPartition, Applied>,
     /// The partitions whose checkpoints the next commit stores.
     changed: BTreeSet<TopicPartition>,
+    /// The omissions that the next commit stores or deletes.
+    omissions: Omissions,
     is_open: bool,
     schedule: Schedule,
     context: Arc<dyn SinkContext>,
@@ -33,7 +36,15 @@ impl Round {
             checkpoints.iter().filter_map(|(at, applied)| Some((at.clone(), applied.next_offset?)));
         reporter.progress.send_modify(|progress| progress.committed = stored.collect());
         let schedule = Schedule::new(policy, Instant::now());
-        Self { checkpoints, changed: BTreeSet::new(), is_open: false, schedule, context, reporter }
+        Self {
+            checkpoints,
+            changed: BTreeSet::new(),
+            omissions: Omissions::new(),
+            is_open: false,
+            schedule,
+            context,
+            reporter,
+        }
     }
 
     /// Returns each partition's position after the written batches.
@@ -44,6 +55,13 @@ impl Round {
     /// Returns the partitions whose checkpoints the next commit must store.
     pub const fn changed(&self) -> &BTreeSet<TopicPartition> {
         &self.changed
+    }
+
+    /// Returns the changes to the record of what the selection has left out: a table's id, and the
+    /// text to store for it, or `None` to delete that text. The next commit stores them with the
+    /// checkpoints, and [`Claim::omissions`](crate::Claim::omissions) returns them.
+    pub fn omissions(&self) -> Vec<(String, Option<String>)> {
+        self.omissions.iter().map(|(id, omission)| (id.clone(), omission.json())).collect()
     }
 
     /// Returns true if only the first part of a large source transaction has been written.
@@ -77,7 +95,9 @@ impl Round {
             let offset = self.checkpoints.get(&partition)?.next_offset?;
             Some((partition, offset))
         });
+        let omissions = std::mem::take(&mut self.omissions).into_values();
         self.reporter.progress.send_modify(|progress| {
+            omissions.for_each(|omission| omission.store_in(&mut progress.omissions));
             progress.transactions += 1;
             progress.committed.extend(stored);
         });
@@ -90,7 +110,10 @@ impl Round {
         for entries in batch.chunk_by(|a, b| a.record.from == b.record.from) {
             let partition = &entries[0].record.from;
             let Some(applied) = self.checkpoints.get_mut(partition) else { continue };
-            for Entry { record, hw, .. } in entries {
+            for Entry { record, hw, omission, .. } in entries {
+                if let Some(omission) = omission.as_deref() {
+                    self.omissions.insert(omission.id.clone(), omission.clone());
+                }
                 applied.advance(record, hw.as_ref());
             }
             self.changed.insert(partition.clone());

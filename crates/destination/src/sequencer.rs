@@ -44,11 +44,12 @@ impl Sequencer {
     }
 
     /// Decodes a record and adds it to the entries to be queued. Skips a record that the checkpoint
-    /// shows as already applied.
+    /// shows as already applied. A record that is not selected only moves the checkpoint.
     pub(crate) async fn admit<R: Reader>(
         &mut self,
         reader: &mut R,
         record: &SinkRecord,
+        is_selected: bool,
         entries: &mut Vec<Entry<R::Item>>,
     ) -> Result<()> {
         let original = &record.original;
@@ -67,6 +68,7 @@ impl Sequencer {
         let is_echo = is_echo(state, original);
         let mut decoded = match is_echo {
             true => Decoded { is_trail: Some(false), ..Decoded::new(R::Item::default()) },
+            false if !is_selected => Decoded::new(R::Item::default()),
             false => reader.read(record, hw.as_ref()).await?,
         };
         state.deleted_key = original.key.as_ref().filter(|_| decoded.is_delete).cloned();
@@ -98,6 +100,7 @@ impl Sequencer {
             item: decoded.item,
             is_boundary: self.open == 0 && !is_held,
             follows_skip: state.skipped.len() < skipped,
+            omission: None,
         });
         Ok(())
     }

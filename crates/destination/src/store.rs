@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use highwater_cdc::apply::{Applied, PositionLost};
 use highwater_connector::{ConnectorError, ErrorKind, SinkContext, TopicPartition};
 
+use crate::selection::Selection;
 use crate::{CommitPolicy, Destination, Reader, Reporter, Result};
 
 /// A configured target. It lives as long as its task, and opens a destination for each assignment
@@ -31,6 +32,12 @@ pub trait Store: Send + 'static {
     /// default it starts where the topic has all rows of the source.
     fn trusts_group(&self) -> bool {
         false
+    }
+
+    /// Returns the tables and columns that the sink receives, by default all. A sink that overrides
+    /// this must also store [`Round::omissions`](crate::Round::omissions).
+    fn selection(&self) -> Selection {
+        Selection::default()
     }
 
     /// Connects before any partition is assigned, and returns the task's reader.
@@ -66,12 +73,23 @@ pub struct Claim<D> {
     pub recreated: Vec<TopicPartition>,
     /// During a cut-over, the offset of the first record that must not be applied.
     pub end_offset: Option<i64>,
+    /// The stored values of [`Round::omissions`](crate::Round::omissions).
+    pub omissions: Vec<String>,
+    /// The source's ids of the tables that have a copy. Needed only if the selection lists tables.
+    pub copies: Vec<String>,
 }
 
 impl<D> Claim<D> {
     /// Creates a claim that has no end offset.
     pub const fn new(destination: D, checkpoints: BTreeMap<TopicPartition, Applied>) -> Self {
-        Self { destination, checkpoints, recreated: Vec::new(), end_offset: None }
+        Self {
+            destination,
+            checkpoints,
+            recreated: Vec::new(),
+            end_offset: None,
+            omissions: Vec::new(),
+            copies: Vec::new(),
+        }
     }
 }
 

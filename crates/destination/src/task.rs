@@ -9,15 +9,17 @@ use highwater_connector::{
     Begin, Fact, Hw, LogRecord, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
     SinkTask, TopicPartition,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::progress::{Phase, Progress};
 use crate::queue::{Message, Queue};
+use crate::selection::{NarrowedContext, Narrower, Omission, Selector};
 use crate::sequencer::Sequencer;
 use crate::writer::Writer;
-use crate::{Claim, Reader, Reporter, Result, Round, Store};
+use crate::{Claim, Entry, Reader, Reporter, Result, Round, Store};
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -25,6 +27,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// rebalance ends the run.
 struct Run<T> {
     sequencer: Sequencer,
+    /// `None` if the sink receives everything, and always has.
+    narrower: Option<Narrower>,
     queue: Queue<T>,
     writer: JoinHandle<()>,
     /// Each run has its own channel, so that a late report cannot reach the next run.
@@ -33,6 +37,32 @@ struct Run<T> {
     /// for the second half of a primary key change keeps waiting.
     has_backlog: bool,
     end_offset: Option<i64>,
+}
+
+impl<T: Default> Run<T> {
+    /// Adds the selected part of a record to the entries to be queued.
+    async fn admit<R: Reader<Item = T>>(
+        &mut self,
+        reader: &mut R,
+        record: &SinkRecord,
+        entries: &mut Vec<Entry<T>>,
+    ) -> Result<()> {
+        let Some(narrower) = &mut self.narrower else {
+            return self.sequencer.admit(reader, record, true, entries).await;
+        };
+        let (narrowed, earlier) = (narrower.narrow(record).await?, entries.len());
+        let record = narrowed.record.as_ref().unwrap_or(record);
+        self.sequencer.admit(reader, record, narrowed.is_selected, entries).await?;
+        // An applied record has no entry, and a repeat has no position.
+        if let Some(entry) = entries[earlier..].last_mut().filter(|entry| entry.hw.is_some()) {
+            entry.omission = narrower.queued(&narrowed);
+            // The other tables of one TRUNCATE must stay adjacent, because of their foreign keys.
+            if narrowed.is_omitted_truncate() && !entry.is_boundary && entry.omission.is_none() {
+                entries.pop_if(|entry| !entry.follows_skip);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl<T> Drop for Run<T> {
@@ -47,6 +77,9 @@ impl<T> Drop for Run<T> {
 pub struct ApplyTask<S: Store> {
     store: S,
     context: Option<Arc<dyn SinkContext>>,
+    selector: Arc<Mutex<Selector>>,
+    /// Whether the selection can leave something out.
+    is_narrowed: bool,
     reader: Option<S::Reader>,
     run: Option<Run<<S::Reader as Reader>::Item>>,
     /// The progress of earlier runs, under [`Store::KEEPS_STATUS`].
@@ -58,7 +91,23 @@ impl<S: Store> ApplyTask<S> {
     /// Creates a task without connecting.
     pub fn new(store: S) -> Self {
         let earlier = S::KEEPS_STATUS.then(Progress::default);
-        Self { store, context: None, reader: None, run: None, earlier, earlier_duplicates: 0 }
+        let selection = store.selection();
+        Self {
+            store,
+            context: None,
+            is_narrowed: !selection.is_empty(),
+            selector: Arc::new(Mutex::new(Selector::new(selection))),
+            reader: None,
+            run: None,
+            earlier,
+            earlier_duplicates: 0,
+        }
+    }
+
+    /// Returns the context that the store receives.
+    fn narrowed(&self, context: &Arc<dyn SinkContext>) -> Arc<dyn SinkContext> {
+        let (inner, selector) = (Arc::clone(context), Arc::clone(&self.selector));
+        if self.is_narrowed { Arc::new(NarrowedContext { inner, selector }) } else { inner }
     }
 
     fn end_run(&mut self) {
@@ -89,7 +138,8 @@ impl<S: Store> ApplyTask<S> {
 #[async_trait]
 impl<S: Store> SinkTask for ApplyTask<S> {
     async fn start(&mut self, context: Arc<dyn SinkContext>) -> Result<()> {
-        self.reader = Some(self.store.connect(&context).await?);
+        let narrowed = self.narrowed(&context);
+        self.reader = Some(self.store.connect(&narrowed).await?);
         self.context = Some(context);
         Ok(())
     }
@@ -103,8 +153,14 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let (reports, progress) = watch::channel(self.earlier.clone().unwrap_or_default());
         let reporter = Reporter { progress: reports, errors: S::ERRORS };
         let partitions: Vec<_> = partitions.keys().cloned().collect();
-        let Claim { destination, checkpoints, recreated, end_offset } =
-            self.store.claim(&context, &partitions, reporter.clone()).await?;
+        let narrowed = self.narrowed(&context);
+        let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } =
+            self.store.claim(&narrowed, &partitions, reporter.clone()).await?;
+        let omissions = Omission::parse_all(&omissions);
+        reporter.progress.send_modify(|progress| progress.omissions.clone_from(&omissions));
+        let narrower =
+            Narrower::open(&self.selector, &context, &reporter, &partitions, omissions, copies)
+                .await?;
         for (partition, applied) in &checkpoints {
             let start = applied.resume_offset();
             if start.is_some() || recreated.contains(partition) || !self.store.trusts_group() {
@@ -117,7 +173,15 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let (queue, messages) = Queue::new(policy);
         let writer =
             tokio::spawn(Writer::new(destination, policy, round, reporter, messages).run());
-        self.run = Some(Run { sequencer, queue, writer, progress, has_backlog: false, end_offset });
+        self.run = Some(Run {
+            sequencer,
+            narrower,
+            queue,
+            writer,
+            progress,
+            has_backlog: false,
+            end_offset,
+        });
         Ok(())
     }
 
@@ -133,7 +197,8 @@ impl<S: Store> SinkTask for ApplyTask<S> {
     }
 
     fn reads_raw(&self, record: &LogRecord) -> bool {
-        S::Reader::reads_raw(record)
+        // A converter that fails would send the whole record to the dead-letter topic.
+        self.is_narrowed || S::Reader::reads_raw(record)
     }
 
     fn skipped(&mut self, record: &LogRecord) {
@@ -160,7 +225,7 @@ impl<S: Store> SinkTask for ApplyTask<S> {
         let mut entries = Vec::with_capacity(count);
         let mut accepted = Ok(count);
         for (at, record) in records[..count].iter().enumerate() {
-            if let Err(error) = run.sequencer.admit(reader, record, &mut entries).await {
+            if let Err(error) = run.admit(reader, record, &mut entries).await {
                 // An error means that nothing was accepted. The worker offers this record again.
                 accepted = if at == 0 { Err(error) } else { Ok(at) };
                 break;
@@ -233,7 +298,14 @@ impl<S: Store> SinkTask for ApplyTask<S> {
 
     fn facts(&self) -> Vec<Fact> {
         let duplicates = self.run.as_ref().map_or(0, |run| run.sequencer.duplicates);
-        self.read_progress(|progress| progress.facts(self.earlier_duplicates + duplicates))
-            .unwrap_or_default()
+        let narrower = self.run.as_ref().and_then(|run| run.narrower.as_ref());
+        let facts = |progress: &Progress| {
+            let mut facts = progress.facts(self.earlier_duplicates + duplicates);
+            if let Some(narrower) = narrower {
+                narrower.add_facts(&progress.omissions, &mut facts);
+            }
+            facts
+        };
+        self.read_progress(facts).unwrap_or_default()
     }
 }

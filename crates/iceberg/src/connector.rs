@@ -7,9 +7,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
-    TopicPartition,
+    TopicPartition, WorkerOptions,
 };
 use highwater_destination::ApplyTask;
+use highwater_destination::selection::Selection;
 
 use crate::catalog::Allowed;
 use crate::settings::{self, ClusterLookup, Settings};
@@ -82,6 +83,10 @@ impl SinkConnector for IcebergSink {
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
         Settings::read(config, &self.allowed, &self.cache).err().into_iter().collect()
+    }
+
+    fn conflicts(&self, config: &Config, worker: WorkerOptions) -> Vec<Problem> {
+        Vec::from_iter(Selection::read(config).ok().and_then(|lists| lists.conflict(worker)))
     }
 
     fn replay(&self, config: &Config) -> Replay {

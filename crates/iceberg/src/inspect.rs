@@ -102,6 +102,12 @@ impl Inspector {
         })
     }
 
+    /// Returns the sink's record of what its selection has left out.
+    pub(crate) fn omissions(&self) -> Result<Vec<String>> {
+        let ledger = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default();
+        Ok(ledger.omissions.into_values().collect())
+    }
+
     /// Describes the copy of a source table, or returns `None` if it does not exist.
     ///
     /// # Errors

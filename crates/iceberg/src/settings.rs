@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_connector::Importance::{Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, String as Text};
 use highwater_connector::{Config, ConfigDef, ConfigKey, Problem, keys, name_parts};
+use highwater_destination::selection::{self, Selection};
 use twox_hash::XxHash3_128;
 
 use crate::catalog::{self, Allowed, TableName, Target};
@@ -68,7 +69,7 @@ const KEYS: &[ConfigKey] = &keys! {
 };
 
 pub(crate) fn definition() -> ConfigDef {
-    ConfigDef::new([&catalog::keys(), KEYS].concat())
+    ConfigDef::new([&catalog::keys(), KEYS, selection::KEYS].concat())
 }
 
 /// The changes to values that the operator has allowed. The default allows none.
@@ -90,6 +91,7 @@ pub(crate) struct Settings {
     pub(crate) is_history: bool,
     pub(crate) interval: Duration,
     pub(crate) string_columns: Vec<String>,
+    pub(crate) selection: Selection,
     pub(crate) rules: Rules,
     pub(crate) memory_bytes: usize,
     pub(crate) placeholder: String,
@@ -129,6 +131,7 @@ impl Settings {
                 _ => Duration::from_secs(if target.is_local() { 10 } else { 60 }),
             },
             string_columns: string_columns.into_iter().map(str::to_owned).collect(),
+            selection: Selection::read(config)?,
             rules: Rules {
                 truncates_times: config.flag(TRUNCATE_TIMES),
                 nulls_unfit: config.text(UNFIT_VALUES) == "null",

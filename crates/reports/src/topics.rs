@@ -262,7 +262,8 @@ async fn tables(
         return Ok(Json(SourceTables::default()));
     };
     let all = row_history::descriptions(&topics.cluster, schema_topic).await.map_err(failed)?;
-    let wanted = choice.ok().and_then(|Query(choice)| choice.table);
+    let TableQuery { table: wanted, versions, .. } = choice.map(|it| it.0).unwrap_or_default();
+    let versions = (versions == Some(true)).then(|| all.iter().map(names_and_ids).collect());
     let topic = match topics.worker.record_layout(&name) {
         Some(layout) => {
             let topic = row_history::topic_of(&topics.cluster, &layout, &all, wanted.as_deref());
@@ -270,7 +271,22 @@ async fn tables(
         }
         None => None,
     };
-    Ok(Json(build!(SourceTables { tables: Some(newest_descriptions(all)), topic: Some(topic) })))
+    Ok(Json(build!(SourceTables {
+        tables: Some(newest_descriptions(all)),
+        topic: Some(topic),
+        versions
+    })))
+}
+
+/// Returns a description without the parts that can quote data: types, bounds and the source's notes.
+fn names_and_ids(table: &TableDescription) -> serde_json::Value {
+    let mut table = TableDescription { notes: None, ..table.clone() };
+    table.identity.parents.iter_mut().for_each(|parent| parent.bounds = None);
+    for column in &mut table.columns {
+        column.source_type.clear();
+        column.type_id.clear();
+    }
+    serde_json::json!(table)
 }
 
 /// Returns a summary of each table's newest description. Omits dropped tables and the old names of

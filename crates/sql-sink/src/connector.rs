@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use highwater_connector::{
     Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
-    TopicPartition,
+    TopicPartition, WorkerOptions,
 };
+use highwater_destination::selection::Selection;
 use highwater_destination::{ApplyTask, Store};
 
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
@@ -104,6 +105,10 @@ impl SinkConnector for SqlSinkConnector {
 
     fn problems(&self, config: &Config) -> Vec<Problem> {
         self.checked(config).err().into_iter().collect()
+    }
+
+    fn conflicts(&self, config: &Config, worker: WorkerOptions) -> Vec<Problem> {
+        Vec::from_iter(Selection::read(config).ok().and_then(|lists| lists.conflict(worker)))
     }
 
     fn replay(&self, config: &Config) -> Replay {

@@ -6,6 +6,7 @@
 use highwater_connector::Importance::{High, Low, Medium};
 use highwater_connector::KeyType::{Boolean, Choice, Int, List, Password, String};
 use highwater_connector::{ConfigDef, ConfigKey, keys};
+use highwater_destination::selection;
 
 /// The defaults of Debezium's JDBC sink, where they differ from Highwater's.
 const DEBEZIUM_DEFAULTS: [(&str, &str); 8] = [
@@ -95,6 +96,7 @@ pub(crate) fn debezium() -> ConfigDef {
 
 fn own() -> Vec<ConfigKey> {
     let mut all = table_keys();
+    all.extend_from_slice(selection::KEYS);
     all.extend(value_keys());
     all
 }

@@ -4,6 +4,7 @@ use highwater_connector::{Config, Problem};
 use highwater_database::conversion::Rules;
 use highwater_database::postgres::SchemaChoice;
 use highwater_database::{Address, ConnectionSettings, DatabaseUrl};
+use highwater_destination::selection::Selection;
 
 use crate::confluent::TableNames;
 use crate::record::NameFormat;
@@ -105,6 +106,7 @@ pub(crate) struct Settings {
     pub(crate) deletes: bool,
     pub(crate) truncates: bool,
     pub(crate) sweeps: bool,
+    pub(crate) selection: Selection,
     included: Vec<String>,
     excluded: Vec<String>,
     pub(crate) checks_foreign_keys: bool,
@@ -180,6 +182,7 @@ impl Settings {
             deletes: config.flag("delete.enabled"),
             truncates: config.flag("truncate.enabled"),
             sweeps: config.flag("snapshot.delete.enabled"),
+            selection: Selection::read(config)?,
             included: list("field.include.list"),
             excluded: list("field.exclude.list"),
             checks_foreign_keys: config.flag("foreign.key.checks"),

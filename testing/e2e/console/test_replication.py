@@ -87,7 +87,7 @@ class Replications(TargetTest):
         expect(page.locator(".copies .pill")).to_have_text(["copied"] * 2)
         self.server.shell("highwater connector patch slow table.exclude.list=public.items")
         self.server.shell("highwater connector resume slow")
-        expect(state(page, "public.items")).to_have_text("left out")
+        expect(state(page, "public.items")).to_have_text("no longer updated")
 
     def locked(self, database, table):
         session = Session(postgres().psql_command(database), postgres().environment())

@@ -38,7 +38,7 @@ MAY_USE = {
     "broker": {"access", "coordinator", "log", "net", "protocol"},
     "worker": {"access", "api", "cdc", "connector", "data", "kafka", "net", "transforms"},
     "streams": {"access", "api", "cdc", "connector", "kafka", "net"},
-    "control": {"api", "cdc", "connector", "database", "kafka", "verify"},
+    "control": {"api", "cdc", "connector", "database", "destination", "kafka", "verify"},
     "pipeline": {"api", "cdc", "connector", "control", "database", "http-sink", "verify"},
     "reports": {"access", "api", "broker", "cdc", "connector", "control", "kafka", "log", "streams", "worker"},
     "console": {"access", "api", "cdc", "connector", "control", "pipeline", "worker"},

@@ -9,10 +9,12 @@ use serde_json::Value;
 
 use crate::connector::{Connectors, has_snapshot_rows, is_history};
 use crate::error::{CommandError, Exit};
-use crate::selection::{qualified, selected};
+use crate::selection::{Narrowing, qualified, selected};
 use crate::server::tables::{described_tables, request_snapshots};
 use crate::server::{Server, path};
 use crate::text::{printable, shell_word};
+
+const UNFILLED: &str = "lacks rows or values that are newly selected";
 
 /// The result of checking whether the target database has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,6 +84,11 @@ pub trait Inventory {
 
     /// Returns the defect of each incomplete table, by its name in the source.
     fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError>;
+
+    /// Returns the stored record of what the sink's selection has left out.
+    fn omissions(&self) -> Result<Vec<String>, CommandError> {
+        Ok(Vec::new())
+    }
 }
 
 /// A [`TargetCheck`] that requests one snapshot of the tables with a [`Defect`].
@@ -89,6 +96,7 @@ pub struct Refill<'a> {
     /// `None` if only the server can read the target.
     inventory: Option<&'a dyn Inventory>,
     source_config: &'a Value,
+    sink_config: Value,
     /// Whether a snapshot can make the tables complete. It cannot restore earlier changes or deleted rows.
     may_refill: bool,
     /// The tables of the requested snapshot. `None` until there is one.
@@ -108,6 +116,7 @@ impl<'a> Refill<'a> {
         Self {
             inventory,
             source_config,
+            sink_config: sink_config.clone(),
             may_refill: has_snapshot_rows(source_config) && !is_archive,
             refilled: None,
         }
@@ -122,8 +131,9 @@ impl<'a> Refill<'a> {
     ) -> Result<BTreeMap<String, Defect>, CommandError> {
         let Some(inventory) = &self.inventory else {
             let status = api.get(&path(names.sink, "/status")).await?;
-            let tables = status["tasks"][0]["highwater"]["facts"]["tables_incomplete"].as_str();
-            let tables = tables.unwrap_or_default().split_terminator(", ");
+            let facts = &status["tasks"][0]["highwater"]["facts"];
+            let lists = ["tables_incomplete", "tables_unfilled"].map(|name| facts[name].as_str());
+            let tables = lists.into_iter().flatten().flat_map(|list| list.split_terminator(", "));
             return Ok(tables
                 .map(|table| (table.to_owned(), Defect::Recorded("is incomplete")))
                 .collect());
@@ -133,7 +143,12 @@ impl<'a> Refill<'a> {
             let tables = described_tables(api, names.source).await?;
             return Ok(tables.into_iter().map(|table| (table, Defect::CheckpointLost)).collect());
         }
-        inventory.defects()
+        let omissions = inventory.omissions()?;
+        let unfilled =
+            Narrowing::unfilled(api, names.source, &self.sink_config, &omissions).await?;
+        let mut defects = inventory.defects()?;
+        defects.extend(unfilled.into_iter().map(|table| (table, Defect::Recorded(UNFILLED))));
+        Ok(defects)
     }
 }
 
@@ -147,6 +162,10 @@ impl TargetCheck for Refill<'_> {
         offset: Option<u64>,
     ) -> Result<TargetState, CommandError> {
         let mut problems = self.problems(api, names, offset).await?;
+        if !problems.is_empty() {
+            let narrowing = Narrowing::load(api, names.source, &self.sink_config).await?;
+            problems.retain(|table, _| narrowing.selects(table));
+        }
         if let Some(source) = source.filter(|_| !problems.is_empty()) {
             let tables = selected(self.source_config, &source.tables().await?)?;
             let captured: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();

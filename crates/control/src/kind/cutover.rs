@@ -13,6 +13,7 @@ use crate::endpoint::Endpoint;
 use crate::error::{CommandError, Exit};
 use crate::operator::{Event, Operator};
 use crate::remedy::Remedy;
+use crate::selection::Narrowing;
 use crate::text::safe;
 
 /// The error code for a cut-over that would be unsafe.
@@ -155,6 +156,9 @@ pub trait CutoverTarget {
 
     /// Takes over the part of the target's address that the stored sink decides, such as its schema.
     fn adopt(&mut self, sink: &Value);
+
+    /// Limits the following steps to the tables that the sink selects.
+    fn narrow(&mut self, _narrowing: Narrowing) {}
 
     /// Reads the marker of every pipeline that writes to the target.
     async fn markers(&mut self) -> Result<Vec<Marker>, CommandError>;

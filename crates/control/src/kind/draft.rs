@@ -11,7 +11,7 @@ use crate::error::{CommandError, Exit};
 use crate::operator::Operator;
 use crate::remedy;
 use crate::remedy::{RENAME, RETRY, Remedy};
-use crate::selection::selected;
+use crate::selection::{Narrowing, selected};
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
 use crate::text::printable;
@@ -104,7 +104,7 @@ pub struct Draft {
     pub has_other_tables: bool,
     /// The tables as the operator named them. Empty if any table may be captured.
     pub named_tables: Vec<String>,
-    /// The captured tables, if the source can be queried. Known after [`Target::examine`](super::Target::examine).
+    /// The captured tables that the sink selects, if the source can be queried. Known after [`Target::examine`](super::Target::examine).
     pub tables: Option<Vec<Listed>>,
     /// The trail's name.
     pub trail: String,
@@ -136,6 +136,30 @@ impl Draft {
         let Some(mut database) = self.connect_source(operator).await? else { return Ok(None) };
         self.tables = Some(selected(&self.source_config, &database.tables().await?)?);
         Ok(Some(database))
+    }
+
+    /// Fills [`Self::tables`] for a sink that has lists of its own, and checks those lists. Returns
+    /// the session that listed the tables.
+    pub async fn select_tables(
+        &mut self,
+        api: &dyn Server,
+    ) -> Result<Option<Database>, CommandError> {
+        let mut source = self.list_tables(api.operator()).await?;
+        let narrowing = self.narrowing(api).await?;
+        narrowing.check(api.operator(), self, source.as_mut()).await?;
+        self.tables = self.tables.take().map(|tables| narrowing.tables(tables));
+        Ok(source)
+    }
+
+    /// Returns the selection that the sink has after this operation.
+    pub async fn narrowing(&self, api: &dyn Server) -> Result<Narrowing, CommandError> {
+        Narrowing::load(api, &self.name, &self.sink_settings()).await
+    }
+
+    /// Returns the stored sink's settings with the operator's changes.
+    pub(crate) fn sink_settings(&self) -> Value {
+        let stored = self.stored_sink.as_ref().and_then(Value::as_object).cloned();
+        stored.into_iter().flatten().chain(self.options.sink_settings.clone()).collect()
     }
 
     /// Returns the source settings for a sink that knows tables only by name.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, ErrorKind, SinkContext, TopicPartition};
 
+use crate::selection::Selection;
 use crate::{
     Claim, CommitPolicy, Destination, Entry, ErrorCodes, Reporter, Result, Round, Store, Traffic,
     Written,
@@ -52,6 +53,8 @@ impl Countdown {
 pub(super) struct Crashing<T> {
     pub(super) inner: T,
     pub(super) countdown: Arc<Countdown>,
+    /// Replaces a store's own selection.
+    pub(super) selection: Selection,
 }
 
 #[async_trait]
@@ -70,6 +73,10 @@ impl<S: Store> Store for Crashing<S> {
         self.inner.trusts_group()
     }
 
+    fn selection(&self) -> Selection {
+        self.selection.clone()
+    }
+
     async fn connect(&mut self, context: &Arc<dyn SinkContext>) -> Result<S::Reader> {
         self.countdown.around(self.inner.connect(context)).await
     }
@@ -80,10 +87,14 @@ impl<S: Store> Store for Crashing<S> {
         partitions: &[TopicPartition],
         reporter: Reporter,
     ) -> Result<Claim<Self::Destination>> {
-        let Claim { destination, checkpoints, recreated, end_offset } =
+        let Claim { destination, checkpoints, recreated, end_offset, omissions, copies } =
             self.countdown.around(self.inner.claim(context, partitions, reporter)).await?;
-        let destination = Crashing { inner: destination, countdown: Arc::clone(&self.countdown) };
-        Ok(Claim { destination, checkpoints, recreated, end_offset })
+        let destination = Crashing {
+            inner: destination,
+            countdown: Arc::clone(&self.countdown),
+            selection: Selection::default(),
+        };
+        Ok(Claim { destination, checkpoints, recreated, end_offset, omissions, copies })
     }
 
     fn disconnect(&mut self) {

@@ -1,7 +1,7 @@
 //! The scenarios. After each of their steps, the worker also checks that table `bag` has whole
 //! source transactions, each once, and all that the task has confirmed.
 
-use highwater_connector::ErrorKind;
+use highwater_connector::{Config, ErrorKind};
 use serde_json::Value::Null;
 use serde_json::{Value, json};
 
@@ -11,6 +11,7 @@ use super::trail::Then::{Commit, More};
 use super::trail::{Slot, partition};
 use super::worker::Worker;
 use crate::policy::BATCH_BYTES;
+use crate::selection::{EXCLUDED_TABLES, Selection};
 
 /// A promise that every destination keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +35,8 @@ pub enum Scenario {
     RestoredLog,
     /// A task cannot commit after another one has claimed its partition.
     Fencing,
+    /// An excluded table is not written, and a snapshot fills it once it is selected.
+    Selection,
 }
 
 impl Scenario {
@@ -48,10 +51,12 @@ impl Scenario {
         Self::RecreatedTopic,
         Self::RestoredLog,
         Self::Fencing,
+        Self::Selection,
     ];
 
     pub(super) async fn play(self, worker: &mut Worker<'_, impl Subject>) {
         match self {
+            Self::Selection => selection(worker).await,
             Self::RowChanges => row_changes(worker).await,
             Self::Snapshot => snapshot(worker).await,
             Self::Repeats => repeats(worker).await,
@@ -195,4 +200,24 @@ async fn fencing(worker: &mut Worker<'_, impl Subject>) {
     worker.has("bag", &["a"]).await;
     worker.settle().await;
     worker.has("bag", &["a", "b"]).await;
+}
+
+async fn selection(worker: &mut Worker<'_, impl Subject>) {
+    let row = json!({ "id": 1, "note": "a" });
+    let lists = Config::default().with(EXCLUDED_TABLES, "public.t");
+    worker.selection = Selection::read(&lists).expect("the pattern is valid");
+    worker.trail.add("x", More);
+    worker.trail.change("t", &Null, &Null, More);
+    worker.trail.change("c", &Null, &row, Commit);
+    worker.settle().await;
+    worker.has("t", &[]).await;
+    worker.has("bag", &["x"]).await;
+    worker.stop().await;
+
+    worker.selection = Selection::default();
+    worker.trail.snapshot("snapshot_begin", &Null);
+    worker.trail.snapshot("r", &row);
+    worker.trail.snapshot("snapshot_end", &Null);
+    worker.settle().await;
+    worker.has("t", &["a"]).await;
 }

@@ -12,6 +12,7 @@ use super::Subject;
 use super::context::{Context, DeadLetters};
 use super::crash::{Countdown, Crashing};
 use super::trail::{Slot, Trail, partition};
+use crate::selection::Selection;
 use crate::{ApplyTask, Result};
 
 /// Ends a wait that would never end. It is long, so that a busy machine does not fail a scenario.
@@ -76,6 +77,8 @@ impl Running {
 pub(super) struct Worker<'a, S> {
     pub(super) trail: Trail,
     pub(super) dead_letters: Option<DeadLetters>,
+    /// The selection of the tasks that start from now on.
+    pub(super) selection: Selection,
     pub(super) running: Option<Running>,
     /// The scenario and its crash point, for the message of a failure.
     pub(super) label: String,
@@ -88,6 +91,7 @@ impl<'a, S: Subject> Worker<'a, S> {
         Self {
             trail: Trail::default(),
             dead_letters: None,
+            selection: Selection::default(),
             running: None,
             label,
             subject,
@@ -176,8 +180,11 @@ impl<'a, S: Subject> Worker<'a, S> {
             dead_letters: self.dead_letters.clone(),
             ..Context::default()
         });
-        let store =
-            Crashing { inner: self.subject.store(), countdown: Arc::clone(&self.countdown) };
+        let store = Crashing {
+            inner: self.subject.store(),
+            countdown: Arc::clone(&self.countdown),
+            selection: self.selection.clone(),
+        };
         let mut task = Box::new(ApplyTask::new(store));
         task.start(Arc::clone(&context) as _).await?;
         // The group's offset is wrong on purpose: only the target's checkpoint counts.

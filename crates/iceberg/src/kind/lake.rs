@@ -131,6 +131,10 @@ impl Inventory for LakeReader {
         Ok(self.state()?.next_offset)
     }
 
+    fn omissions(&self) -> Result<Vec<String>, CommandError> {
+        Ok(block_in_place(|| self.0.omissions()).map_err(unreadable)?)
+    }
+
     fn defects(&self) -> Result<BTreeMap<String, Defect>, CommandError> {
         let mut defects = BTreeMap::new();
         for (source, recorded) in self.state()?.tables {

@@ -103,7 +103,7 @@ impl Target for IcebergTarget {
     }
 
     async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
-        match (draft.list_tables(api.operator()).await?, &draft.tables) {
+        match (draft.select_tables(api).await?, &draft.tables) {
             (Some(mut source), Some(tables)) => {
                 warn_of_generated_columns(api.operator(), &mut source, tables).await
             }

@@ -78,7 +78,8 @@ impl Destination for LakeDestination {
 
     async fn commit(&mut self, round: &Round) -> Result<()> {
         let applied = round.checkpoints()[&self.partition].clone();
-        self.run(move |writer| writer.commit(&applied)).await
+        let omissions = round.omissions();
+        self.run(move |writer| writer.commit(&applied, omissions)).await
     }
 
     async fn maintain(&mut self) -> Result<()> {

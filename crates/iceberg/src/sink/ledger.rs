@@ -32,6 +32,9 @@ pub(crate) struct Ledger {
     pub(super) began_late: bool,
     /// The tables, by their qualified names in the source.
     pub(crate) tables: BTreeMap<String, Entry>,
+    /// The task's record of what its selection has left out, by table id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) omissions: BTreeMap<String, String>,
 }
 
 impl Stored for Ledger {

@@ -42,8 +42,9 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     ];
     let all = rare.into_iter().filter(|(_, count)| *count > 0);
     let mut facts: Vec<_> = all.map(|(name, count)| (name, count.to_string())).collect();
-    let defects =
-        ledger.tables.iter().filter_map(|(name, entry)| Some((name.as_str(), entry.defect()?)));
+    let departed = reporter.departed_tables();
+    let updated = ledger.tables.iter().filter(|(name, _)| !departed.contains(*name));
+    let defects = updated.filter_map(|(name, entry)| Some((name.as_str(), entry.defect()?)));
     let (names, causes): (Vec<_>, Vec<_>) = defects.unzip();
     if let ([name, others @ ..], [cause, ..]) = (&names[..], &causes[..]) {
         let others = match others.len() {

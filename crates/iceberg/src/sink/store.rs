@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::remedy::Action;
 use highwater_connector::{SinkContext, TopicPartition};
+use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
 use tokio::runtime::Handle;
 
@@ -93,6 +94,10 @@ impl Store for IcebergStore {
         CommitPolicy::Interval(self.settings.interval)
     }
 
+    fn selection(&self) -> Selection {
+        self.settings.selection.clone()
+    }
+
     async fn connect(&mut self, _context: &Arc<dyn SinkContext>) -> Result<RawReader> {
         // This reports a wrong login even if the topic does not exist yet.
         let settings = Arc::clone(&self.settings);
@@ -117,11 +122,18 @@ impl Store for IcebergStore {
         let (settings, shared, claimed) =
             (Arc::clone(&self.settings), Arc::clone(context), partition.clone());
         let lake = blocking(move || claim(settings, &*shared, &claimed)).await?;
-        let checkpoints = [(partition.clone(), lake.state.ledger.applied())].into();
+        let ledger = &lake.state.ledger;
+        let checkpoints = [(partition.clone(), ledger.applied())].into();
+        let omissions = ledger.omissions.values().cloned().collect();
+        let copies = ledger.tables.values().filter(|entry| !entry.is_removed);
+        let copies = copies.filter_map(|entry| entry.table_id.clone()).collect();
         let writer =
             Writer::new(Applier::new(lake, Arc::clone(context), Handle::current()), reporter);
         let destination =
             LakeDestination::start(writer, partition.clone(), self.settings.interval)?;
-        Ok(Claim::new(destination, checkpoints))
+        let mut claim = Claim::new(destination, checkpoints);
+        claim.omissions = omissions;
+        claim.copies = copies;
+        Ok(claim)
     }
 }

@@ -115,7 +115,18 @@ impl Writer {
         Ok(Written::All)
     }
 
-    pub(super) fn commit(&mut self, applied: &Applied) -> Result<()> {
+    pub(super) fn commit(
+        &mut self,
+        applied: &Applied,
+        omissions: Vec<(String, Option<String>)>,
+    ) -> Result<()> {
+        let stored = &mut self.applier.lake.state.ledger.omissions;
+        for (table, text) in omissions {
+            match text {
+                Some(text) => stored.insert(table, text),
+                None => stored.remove(&table),
+            };
+        }
         self.applier.lake.commit(applied, self.newest_timestamp, || self.reporter.step())?;
         publish(&self.applier.lake, &self.reporter);
         Ok(())

@@ -17,6 +17,7 @@ use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{CutoverLog, CutoverTarget, Kinds, Marker, Phase, Target, refused};
+use highwater_control::selection::Narrowing;
 use highwater_control::server::{Server, path, url_flag};
 use highwater_control::text::{items, shell_word};
 use http::Method;
@@ -125,6 +126,8 @@ impl Run<'_> {
             return self.finish(connectors, pipelines, markers).await;
         }
         let pipeline = self.choose(pipelines)?;
+        let narrowing = Narrowing::load(self.api, &pipeline.source.name, &pipeline.sink.config);
+        self.databases.narrow(narrowing.await?);
         let marker = markers.into_iter().find(|marker| marker.sink == pipeline.sink.name);
         let is_stopped = self.is_sink_stopped(pipeline).await?;
         let marker = match decision::entry(marker, is_stopped, &self.options) {

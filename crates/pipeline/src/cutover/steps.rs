@@ -7,6 +7,7 @@ use highwater_control::connector::Pipeline;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Marker, Rejected, refused};
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::narrow_comparison;
 use highwater_control::text::indented;
 use highwater_verify::{CopyOptions, Listed, NoteKind, Options};
 
@@ -37,6 +38,7 @@ impl Run<'_> {
             ..Options::default()
         });
         ignore_hidden_columns(self.api, &pipeline.source.name, &all, &mut options).await?;
+        narrow_comparison(self.api, pipeline, &mut all.clone(), &mut options).await?;
         self.databases.complete(pipeline, &all, &mut options, marker).await?;
         self.refuse_changes(pipeline, marker.offset).await?;
         self.verify(pipeline, &all, &options, marker.large_objects.is_some() && !is_live).await?;

@@ -16,6 +16,8 @@ use super::backlog::Unconfirmed;
 
 const INCOMPLETE: &str = "The sink reports that the copy is incomplete.";
 
+const UNFILLED: &str = "It, or one of its columns, is newly selected and has no snapshot yet.";
+
 /// A table's state, with its reason and numbers. 64-bit numbers are strings (rule U1).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Progress {
@@ -148,12 +150,20 @@ impl Replication {
             };
             self.unfinished(subject.table, &entry(&snapshots), &entry(&stale)).unwrap_or_else(
                 || match defects.names.iter().any(|name| subject.is_named(name)) {
+                    _ if self.lists("tables_unfilled", subject.table) => {
+                        Progress::because(State::Stale, UNFILLED)
+                    }
                     true => Progress::because(State::Stale, INCOMPLETE),
                     false => settled.clone(),
                 },
             )
         };
         subjects.iter().map(decide).collect()
+    }
+
+    /// Returns true if one of the sink's facts is a list that has this table.
+    pub(super) fn lists(&self, name: &str, table: &str) -> bool {
+        fact(&self.sink, name).is_some_and(|list| list.split(", ").any(|own| own == table))
     }
 
     /// Returns the progress of a table whose current rows have not all reached the target.
@@ -165,7 +175,10 @@ impl Replication {
             ));
         };
         let Some(read) = captured.get(table) else {
-            return Some(Progress::because(State::LeftOut, "The source does not capture it."));
+            return Some(Progress::because(
+                State::NoLongerUpdated,
+                "The source no longer captures it. A copy keeps its rows.",
+            ));
         };
         let pending = self.unconfirmed.tables.get(table);
         let rows_unconfirmed = pending.filter(|it| it.rows > 0).map(|it| it.rows.to_string());

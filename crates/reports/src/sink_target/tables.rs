@@ -10,6 +10,7 @@ use highwater_cdc::rules::{Lineage, Rules};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::{TableDescription, name_parts};
 use highwater_control::kind::{Naming, setting};
+use highwater_control::selection::Narrowing;
 use highwater_control::text::items;
 use highwater_worker::{Feed, SinkInputs};
 use serde_json::{Value, json};
@@ -72,7 +73,19 @@ pub(super) fn replicated(
         Some(replication) => replication.progress(&subjects),
         None => vec![Progress::of(State::Unknown); subjects.len()],
     };
+    // The sink has validated its lists.
+    let narrowing = Narrowing::new(&json!(inputs.settings.resolved), &feed.descriptions);
+    let narrowing = narrowing.unwrap_or_default();
     let entry = |(Subject { table, copy }, progress): (Subject<'_>, Progress)| {
+        let has_copy = || replication.is_some_and(|it| it.lists("tables_no_longer_updated", table));
+        let progress = if narrowing.selects(table) {
+            progress
+        } else if has_copy() {
+            let reason = "The sink no longer selects it. Its copy keeps its rows.";
+            Progress::because(State::NoLongerUpdated, reason)
+        } else {
+            Progress::because(State::LeftOut, "The sink does not select it.")
+        };
         let root = described.get(table).and_then(|own| merged_into(&naming, own));
         listed(table.to_owned(), root.map_or(copy, copy_of), progress)
     };

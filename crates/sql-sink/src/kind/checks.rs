@@ -9,11 +9,12 @@ use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::rejected;
 use highwater_control::remedy;
 use highwater_control::remedy::{OVERWRITE, Remedy};
-use highwater_control::selection::{name_filter, selected};
+use highwater_control::selection::{Narrowing, name_filter, selected};
 use highwater_verify::{Cause, Database, Engine, Listed, TableName};
 use serde_json::Value;
 
 use super::config::sink_place;
+use super::copies::remove_written;
 use super::obstacles::{self, Features, Obstacle, listed};
 
 /// The table in which the sink stores its position.
@@ -31,6 +32,10 @@ pub(super) struct Setup<'a> {
     /// The source connector's configuration from an earlier run. It shows which target tables the
     /// sink has already written. `None` if the sink has written no table.
     pub(super) earlier: Option<&'a Value>,
+    /// The sink's own selection in that earlier run.
+    pub(super) earlier_narrowing: &'a Narrowing,
+    /// The name of the sink connector.
+    pub(super) sink: &'a str,
     /// The sink's `table.name.format`.
     pub(super) format: Option<&'a str>,
     /// Whether the sink has `schema.evolution=follow`. Such a sink applies schema changes, and
@@ -44,8 +49,6 @@ pub(super) struct Setup<'a> {
 /// The information collected by a successful check of the target database.
 #[derive(Default)]
 pub(super) struct Checked {
-    /// The source tables that are selected for replication.
-    pub(super) tables: Vec<Listed>,
     /// The settings that a new sink needs for this target.
     pub(super) sink_settings: Vec<(&'static str, &'static str)>,
 }
@@ -94,15 +97,15 @@ pub(super) fn no_cycle(
     Ok(())
 }
 
-/// Checks the target, and changes nothing in either database.
+/// Checks the target for the selected `tables`, and changes nothing in either database.
 pub(super) async fn target(
     source: &mut Database,
     target: &mut Database,
+    tables: &[Listed],
     setup: &Setup<'_>,
 ) -> Result<Checked, CommandError> {
     let names = target.target_names(source, setup.format).await?;
     let all = source.tables().await?;
-    let tables = selected(setup.config, &all)?;
     let own = names.unqualified(OFFSETS);
     let existing: BTreeSet<TableName> =
         target.tables().await?.into_iter().map(|table| table.name).collect();
@@ -140,16 +143,21 @@ pub(super) async fn target(
     let mut found = Vec::from_iter(missing_privileges(target, wanted, setup.follows).await?);
     let written =
         setup.earlier.map(|config| selected(config, &all)).transpose()?.unwrap_or_default();
+    let written = setup.earlier_narrowing.tables(written);
     let written: BTreeSet<_> =
         written.iter().map(|table| names.of(&owner(table))).chain([own]).collect();
     let features = Features::read(target, &copies.keys().collect()).await?;
     found.extend(features.unwritable());
     let is_foreign = |copy: &&TableName| existing.contains(*copy) && !written.contains(*copy);
     if !setup.may_overwrite {
-        let foreign = copies.keys().filter(is_foreign).collect();
+        let mut foreign = copies.keys().filter(is_foreign).collect();
+        // A table that returns to the sink's selection still has the sink's rows.
+        if !setup.earlier_narrowing.is_empty() {
+            remove_written(target, setup.sink, &mut foreign).await?;
+        }
         found.extend(filled_tables(target, foreign, found.is_empty()).await?);
     }
-    Ok(Checked { tables, ..conclude(target, setup, &features, found).await? })
+    conclude(target, setup, &features, found).await
 }
 
 /// Finishes the check of the target database, and returns the settings that a new sink needs. Fails
@@ -165,7 +173,7 @@ pub(super) async fn conclude(
         sink_settings.extend(obstacles::NEW_SINK);
         sink_settings.extend(features.suspension(target, sink, &mut found).await?);
     }
-    obstacles::report(&found).map(|()| Checked { tables: Vec::new(), sink_settings })
+    obstacles::report(&found).map(|()| Checked { sink_settings })
 }
 
 /// Checks that the target `tables` are empty, and returns an `Obstacle` that names those with rows.

@@ -11,7 +11,7 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{TargetCheck, TargetState, incomplete};
 use highwater_control::remedy::RETRY;
-use highwater_control::selection::selected;
+use highwater_control::selection::{Narrowing, selected};
 use highwater_control::server::tables::{described_tables, request_snapshots};
 use highwater_control::server::{Server, path};
 use highwater_control::text::{plain, printable, shell_word};
@@ -23,6 +23,7 @@ use super::config::table_format;
 use super::cutover::marker::refuse_resumption;
 use super::evolution;
 use super::replaced::{delivers_all_rows, has_rows, is_replaced, is_set_aside};
+use crate::target::OMISSION;
 
 /// The table in which the sink lists the tables that it has written.
 const TABLES: &str = "highwater_tables";
@@ -34,6 +35,9 @@ const DROPPED: &str = "dropped";
 /// The `defect` value with which the sink marks a target table that has a column without values.
 /// Only a snapshot can fill that column.
 const UNFILLED: &str = "unfilled";
+
+/// The defect of a table that lacks rows or values which an earlier selection left out.
+const NEWLY_SELECTED: &str = "newly_selected";
 
 /// Time allowed for a running sink to notice that its checkpoint is missing from the target
 /// database.
@@ -67,13 +71,17 @@ impl Expected {
     /// Returns true if the target table exists, but lacks some of the source's changes.
     fn is_stale(&self) -> bool {
         self.presence != Presence::Missing
-            && self.defect.as_deref().is_some_and(|defect| defect != DROPPED && defect != UNFILLED)
+            && self
+                .defect
+                .as_deref()
+                .is_some_and(|it| ![DROPPED, UNFILLED, NEWLY_SELECTED].contains(&it))
     }
 
     /// Describes why the target table needs a snapshot.
     fn problem(&self) -> String {
         let problem = match self.defect.as_deref() {
             Some(UNFILLED) => "lacks values that a migration set",
+            Some(NEWLY_SELECTED) => "lacks rows or values that are newly selected",
             _ if self.is_stale() => {
                 "is stale, because some changes could not be applied completely"
             }
@@ -339,21 +347,35 @@ impl TargetCheck for Copies<'_> {
             return Ok(TargetState::Behind);
         }
         // The sink stores the rows that violate a unique index under names that begin with `!`.
-        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table"]).await?;
+        let own = own_rows(&mut target, sink, [TABLES, "target_table, source_table, source_name"])
+            .await?;
         if own.iter().any(
-            |row| matches!(&row[..], [name, source] if name.starts_with('!') && source.is_empty()),
+            |row| matches!(&row[..], [name, source, _] if name.starts_with('!') && source.is_empty()),
         ) {
             if self.waiting_since.get_or_insert_with(Instant::now).elapsed() < WAITING_TIMEOUT {
                 return Ok(TargetState::Behind);
             }
             return Err(rows_waiting(api, sink).await?);
         }
-        let tables = match source {
+        let mut tables = match source {
             Some(source) => self.expected(api, names, source, &mut target).await?,
             None => written_tables(api, names, &mut target).await?,
         };
+        let narrowing = Narrowing::load(api, names.source, self.sink_config).await?;
+        tables.retain(|expected| narrowing.selects(&expected.table));
+        let omissions: Vec<_> = own.into_iter().filter_map(omission).collect();
+        let unfilled = Narrowing::unfilled(api, names.source, self.sink_config, &omissions).await?;
+        for expected in tables.iter_mut().filter(|expected| unfilled.contains(&expected.table)) {
+            expected.defect = Some(NEWLY_SELECTED.to_owned());
+        }
         self.refill(api, names, tables, is_lost).await
     }
+}
+
+/// Returns the JSON in a row of `highwater_tables`, if the row records what a selection has left out.
+fn omission(row: Vec<String>) -> Option<String> {
+    let [name, source, json] = row.try_into().ok()?;
+    (name.starts_with(OMISSION) && source.is_empty()).then_some(json)
 }
 
 /// Lists the tables that the target database should have, without querying the source database.

@@ -12,9 +12,11 @@ use highwater_control::kind::{
     name_taken,
 };
 use highwater_control::operator::Operator;
+use highwater_control::selection::Narrowing;
 use highwater_control::server::Server;
 use highwater_control::server::configs::changed_keys;
 use highwater_control::text::{plain, shell_word};
+use highwater_destination::selection::{EXCLUDED_TABLES, INCLUDED_TABLES};
 use serde_json::{Map, Value};
 
 use super::config::{
@@ -41,10 +43,12 @@ pub(super) struct SqlTarget {
     /// `None` if no definitions are copied, or if that is left to the sink.
     schema: Option<Schema>,
     copier: Option<Copier>,
+    /// The sink's own selection, as of the last step that needed it.
+    narrowing: Narrowing,
 }
 
 impl SqlTarget {
-    pub(super) const fn new(endpoint: Endpoint) -> Self {
+    pub(super) fn new(endpoint: Endpoint) -> Self {
         Self {
             endpoint,
             evolution: None,
@@ -52,11 +56,16 @@ impl SqlTarget {
             may_bypass_links: false,
             schema: None,
             copier: None,
+            narrowing: Narrowing::default(),
         }
     }
 
     fn schema_of(&self, draft: &Draft, sink: &Value) -> Option<Schema> {
-        Schema::of([draft.source.as_ref()?, &self.endpoint], [&draft.source_config, sink])
+        Schema::of(
+            [draft.source.as_ref()?, &self.endpoint],
+            [&draft.source_config, sink],
+            &self.narrowing,
+        )
     }
 
     fn config(&self, draft: &Draft) -> Result<Value, CommandError> {
@@ -155,6 +164,7 @@ impl Target for SqlTarget {
             target: self.endpoint.clone(),
             log,
             timeout,
+            narrowing: Narrowing::default(),
         }))
     }
 
@@ -166,7 +176,9 @@ impl Target for SqlTarget {
         let mut target = self.endpoint.connect(operator, STATEMENT_TIMEOUT).await?;
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
         self.evolution = Some(Evolution { sets_sink: true, consumers_follow_ids: None });
-        match self.schema_of(draft, &self.config(draft)?) {
+        let sink = self.config(draft)?;
+        self.narrowing = Narrowing::new(&sink, &[])?;
+        match self.schema_of(draft, &sink) {
             Some(schema) => schema.preview(operator).await.map(Some),
             None => Ok(None),
         }
@@ -211,28 +223,35 @@ impl Target for SqlTarget {
             refuse_resumption(&mut target, &draft.sink).await?;
         }
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
-        let source = draft.connect_source(api.operator()).await?;
+        let source = draft.select_tables(api).await?;
+        let stored = draft.stored_sink.as_ref().unwrap_or(&Value::Null);
+        let earlier_narrowing = Narrowing::load(api, &draft.name, stored).await?;
         let format = table_format(&sink);
         let has_same_names =
             draft.stored_sink.as_ref().is_some_and(|stored| table_format(stored) == format);
         let setup = checks::Setup {
             config: &draft.source_config,
             earlier: draft.stored_source.as_ref().filter(|_| has_same_names),
+            earlier_narrowing: &earlier_narrowing,
+            sink: &draft.sink,
             format: format.as_deref(),
             follows: evolution::follows(&sink),
             may_overwrite: draft.options.overwrite,
             new_sink: draft.stored_sink.is_none().then_some(&sink),
         };
         let selection = unlisted::Selection {
-            sink: &draft.sink,
             tables: &draft.named_tables,
-            is_unchanged: setup.earlier.is_some() && !draft.has_other_tables,
+            is_unchanged: setup.earlier.is_some()
+                && !draft.has_other_tables
+                && [INCLUDED_TABLES, EXCLUDED_TABLES].iter().all(|key| stored[key] == sink[key]),
         };
         let checked = match source {
-            Some(mut source) => checks::target(&mut source, &mut target, &setup).await?,
+            Some(mut source) => {
+                let tables = draft.tables.as_deref().unwrap_or_default();
+                checks::target(&mut source, &mut target, tables, &setup).await?
+            }
             None => unlisted::target(&mut target, &setup, &selection).await?,
         };
-        draft.tables = draft.source.is_some().then_some(checked.tables);
         self.needed_settings = Some(checked.sink_settings);
         Ok(())
     }
@@ -269,6 +288,7 @@ impl Target for SqlTarget {
             }
         }
         if is_examined || draft.options.until_caught_up {
+            self.narrowing = draft.narrowing(api).await?;
             self.schema = self.schema_of(draft, &draft.sink_config);
         }
         if draft.stored_sink.is_none() {

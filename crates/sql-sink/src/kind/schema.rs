@@ -12,7 +12,7 @@ use highwater_control::kind::SchemaLevel;
 use highwater_control::operator::Operator;
 use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
-use highwater_control::selection::selected;
+use highwater_control::selection::{Narrowing, selected};
 use highwater_control::text::{cut, plain, printable};
 use highwater_database::Address;
 use highwater_verify::{Database, Engine, TableName};
@@ -149,6 +149,7 @@ pub(super) fn note_conflict(operator: &dyn Operator, source: &Value, sink: &Valu
 pub(crate) struct Schema {
     source: Address,
     source_config: Value,
+    narrowing: Narrowing,
     sink_config: BTreeMap<String, String>,
     has_column_rules: bool,
     /// Whether a MySQL database's tables are copied into a PostgreSQL schema of the same name.
@@ -166,6 +167,7 @@ impl Schema {
     pub(crate) fn of(
         [source, target]: [&Endpoint; 2],
         [config, sink]: [&Value; 2],
+        narrowing: &Narrowing,
     ) -> Option<Self> {
         let mut values: BTreeMap<_, _> = sink
             .as_object()
@@ -212,6 +214,7 @@ impl Schema {
         Some(Self {
             source: source.address().clone(),
             source_config: config.clone(),
+            narrowing: narrowing.clone(),
             sink_config: values,
             has_column_rules,
             has_database_as_schema: [source.engine, target.engine]
@@ -228,7 +231,7 @@ impl Schema {
     pub(super) async fn copier(&self) -> Result<Copier, CommandError> {
         let mut source = Database::connect(&self.source, "source", STATEMENT_TIMEOUT).await?;
         let all = source.tables().await?;
-        let mut tables = selected(&self.source_config, &all)?;
+        let mut tables = self.narrowing.tables(selected(&self.source_config, &all)?);
         // The source may be the target of another pipeline.
         tables.retain(|table| !is_highwater_table(&table.name.table));
         let mut dump = None;

@@ -14,8 +14,6 @@ use super::obstacles::{Features, Obstacle};
 
 /// The pipeline settings that determine which target tables the sink might write.
 pub(super) struct Selection<'a> {
-    /// The name of the sink connector.
-    pub(super) sink: &'a str,
     /// The value of `--tables`. Empty if any table may be captured.
     pub(super) tables: &'a [String],
     /// Whether the sink already exists and this run does not change the source connector's table
@@ -59,7 +57,7 @@ pub(super) async fn target(
     found.extend(features.unwritable());
     if !setup.may_overwrite && !selection.is_unchanged {
         if setup.earlier.is_some() {
-            remove_written(target, selection.sink, &mut copies).await?;
+            remove_written(target, setup.sink, &mut copies).await?;
         }
         let filled = filled_tables(target, copies, found.is_empty()).await?;
         found.extend(filled.map(|obstacle| Obstacle {

@@ -300,6 +300,15 @@ impl Copier {
     ) -> Result<Vec<Omission>> {
         let is_cutover = stage == Stage::Cutover;
         let mut managed = runner.store().managed().await?;
+        if self.settings.selection.lists_tables() {
+            // A copy that is no longer updated must not become the parent of a foreign key.
+            managed.retain(|copy| {
+                let TableName { schema, table } = &copy.source;
+                let is_source =
+                    |own: &SourceTable| schema.as_ref() == Some(&own.schema) && *table == own.table;
+                self.selection.tables.iter().any(is_source)
+            });
+        }
         let source = self
             .source(&managed.iter().map(|table| table.source.clone()).collect::<Vec<_>>())
             .await?;

@@ -3,6 +3,8 @@
 //! Polling is needed because change records do not describe indexes, constraints, enum labels or
 //! generated columns.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use highwater_connector::Retry;
@@ -45,6 +47,8 @@ pub(crate) enum Occasion {
 
 /// A poller that reads the source's catalog and applies changed definitions to the target.
 pub(crate) struct Follower {
+    /// The source's tables that have left the sink's selection. Their copies stay as they are.
+    pub(crate) departed: Arc<BTreeSet<String>>,
     due: Instant,
     /// The source's catalog as it was when its definitions were last applied to all target tables.
     applied: Option<Catalog>,
@@ -64,6 +68,7 @@ pub(crate) struct Follower {
 impl Default for Follower {
     fn default() -> Self {
         Self {
+            departed: Arc::default(),
             due: Instant::now() + INTERVAL,
             applied: None,
             retry_at: None,
@@ -153,6 +158,7 @@ impl Follower {
     async fn apply(&mut self, runner: &mut Runner<'_>, occasion: Occasion) -> Result<()> {
         let (settings, started) = (runner.settings, Instant::now());
         let mut managed = runner.store().managed().await?;
+        managed.retain(|table| !self.departed.contains(&table.source.to_string()));
         let Some(address) = settings.schema_copy.source.as_ref().filter(|_| !managed.is_empty())
         else {
             return Ok(());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::model::{Catalog, Column, Object, ObjectKind, Reason, Table};
-use super::text::{distinct_name, short_name};
+use super::text::{distinct_name, mentions, short_name};
 use super::wanted::Translator;
 use crate::record::TableName;
 use crate::sql::Dialect as _;
@@ -177,6 +177,20 @@ fn fit_into_index(parts: &[Part]) -> bool {
 }
 
 impl Translator<'_> {
+    /// Returns true if an object of `source` uses a column that the target `table`, or the parent of
+    /// a foreign key, does not have.
+    fn needs_hidden_column(&self, source: &Table, object: &Object, table: &Table) -> bool {
+        let mut absent = source.columns.iter().filter(|own| table.column(&own.name).is_none());
+        let parent = self.names.get(&object.parent).and_then(|name| self.target.table(name));
+        // Only the definition shows the columns of an expression or a condition.
+        object.columns.iter().any(|name| table.column(name).is_none())
+            || object.columns.is_empty()
+                && absent.any(|own| mentions(&object.definition, &own.name))
+            || parent.is_some_and(|it| {
+                object.parent_columns.iter().any(|name| it.column(name).is_none())
+            })
+    }
+
     /// Translates an index or constraint of the table `source` for the target `table`.
     pub(super) fn object(
         &self,
@@ -185,10 +199,9 @@ impl Translator<'_> {
         table: &Table,
     ) -> Result<Object, Reason> {
         let (engine, kind) = (self.target.engine, object.kind);
-        let lacks = |name: &String| table.column(name).is_none();
         let is_suitable = (kind == ObjectKind::Index || self.is_mirror())
             && (self.is_same_engine() || !object.columns.is_empty())
-            && !(self.has_column_rules && object.columns.iter().any(lacks));
+            && !(self.has_column_rules && self.needs_hidden_column(source, object, table));
         if !is_suitable {
             return Err(Reason::Unsupported);
         }

@@ -61,7 +61,8 @@ impl<'a> Translator<'a> {
     ) -> Self {
         let (relocation, is_full) =
             (Relocation::new(source, target, names), settings.schema_copy.level == Level::Full);
-        let has_column_rules = has_column_rules || settings.has_field_list();
+        let has_column_rules =
+            has_column_rules || settings.has_field_list() || settings.selection.lists_columns();
         // A table that keeps deleted rows cannot have the source's constraints.
         let write_mode = match settings.write_mode {
             WriteMode::Mirror if !settings.is_exact_copy() => WriteMode::SoftDelete,
@@ -77,6 +78,7 @@ impl<'a> Translator<'a> {
             is_full,
             write_mode,
             has_column_rules,
+            selection: settings.selection.clone(),
             zero_dates: settings.rules.zero_dates,
             links: if translates_keys { Links::new(source) } else { Links::default() },
             shared_names: SharedNames::new(source, target.engine, names),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_database::conversion::ZeroDates;
+use highwater_destination::selection::Selection;
 
 use super::defaults;
 use super::links::Links;
@@ -28,6 +29,8 @@ pub(super) struct Translator<'a> {
     /// Whether the source connector may exclude or mask columns. A generated column that is
     /// computed from such a column could reveal its values, or get wrong values.
     pub(super) has_column_rules: bool,
+    /// The sink's own lists of tables and columns.
+    pub(super) selection: Selection,
     /// The sink's rule for dates that PostgreSQL cannot store.
     pub(super) zero_dates: ZeroDates,
     /// The source columns that foreign keys connect. Empty unless the foreign keys are translated
@@ -91,7 +94,11 @@ impl Translator<'_> {
     /// records of `source`.
     pub(super) fn predicted(&self, source: &Table, name: &TableName) -> Table {
         let (from, to) = (self.source.engine, self.target.engine);
-        let is_delivered = |column: &&Column| from == Engine::MySql || column.generated.is_empty();
+        let names = [source.name.to_string()];
+        let is_delivered = |column: &&Column| {
+            (from == Engine::MySql || column.generated.is_empty())
+                && !self.selection.excludes_column(&names, &column.name)
+        };
         let column = |column: &Column| {
             let is_key = source.key.contains(&column.name);
             let mut parsed = ColumnType::parse(from.into(), &column.declared);

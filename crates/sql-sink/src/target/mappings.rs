@@ -18,6 +18,9 @@ use crate::types::Engine;
 /// type holds 65,535 bytes.
 const PART_BYTES: usize = 60_000;
 
+/// The first character in the name of a row that holds an omission.
+pub(crate) const OMISSION: char = '-';
+
 /// Returns the name prefix of the `highwater_tables` rows that store one `Mapping`. Its JSON is
 /// split into parts, and each row's name ends with a part number.
 fn prefix(id: &str) -> String {
@@ -67,6 +70,26 @@ impl Target {
         let others =
             format!("target_table LIKE '{start}%' AND target_table NOT IN ({})", names.join(", "));
         self.execute(format!("DELETE FROM {TABLES} WHERE {own} AND {others}")).await.map(drop)
+    }
+
+    /// Reads the task's record of what its selection has left out.
+    pub(crate) async fn omissions(&mut self) -> Result<Vec<String>> {
+        let sql = format!(
+            "SELECT source_name FROM {TABLES} WHERE connector = {} AND source_table = '' \
+             AND target_table LIKE '{OMISSION}%'",
+            literal(&self.connector)
+        );
+        Ok(self.query(&sql).await?.concat())
+    }
+
+    /// Stores or deletes the omission of the source table `id`, in the open transaction.
+    pub(crate) async fn store_omission(&mut self, id: &str, json: Option<&str>) -> Result<()> {
+        let name = format!("'{OMISSION}{}'", prefix(id));
+        if let Some(json) = json {
+            return self.store_row(&name, json).await;
+        }
+        let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
+        self.execute(format!("DELETE FROM {TABLES} WHERE {row}")).await.map(drop)
     }
 
     /// Deletes the stored mappings of dropped source tables, so that the records of those tables

@@ -21,6 +21,7 @@ pub(crate) use self::checkpoint::{Checkpoint, Checkpoints, is_own_table};
 pub(crate) use self::cleanup::Cleanup;
 pub(crate) use self::constraints::Violation;
 pub(crate) use self::copy_state::{CopyEvent, CopyName, Defect, Defects, dismissal};
+pub(crate) use self::mappings::OMISSION;
 use self::mysql::MySql;
 use self::postgres::Postgres;
 pub(crate) use self::source_check::{Likeness, writes_to_source};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_connector::{ConnectorError, SinkContext, TopicPartition};
+use highwater_destination::selection::Selection;
 use highwater_destination::{Claim, CommitPolicy, ErrorCodes, Reporter, Store};
 use tokio::sync::watch;
 
@@ -46,6 +47,10 @@ impl Store for SqlStore {
         self.settings.trusts_group
     }
 
+    fn selection(&self) -> Selection {
+        self.settings.selection.clone()
+    }
+
     async fn connect(
         &mut self,
         context: &Arc<dyn SinkContext>,
@@ -77,12 +82,22 @@ impl Store for SqlStore {
             }
             checkpoints.insert(partition.clone(), checkpoint);
         }
+        let omissions = target.omissions().await?;
+        let mut copies = Vec::new();
+        if self.settings.selection.lists_tables() {
+            let mappings = target.mappings(None).await?;
+            let written = mappings.iter().filter(|mapping| !mapping.is_dropped);
+            // The id ends with the hash of its source connector.
+            copies.extend(written.filter_map(|it| Some(it.id.rsplit_once('@')?.0.to_owned())));
+        }
         let applied = checkpoints.iter().map(|(at, it)| (at.clone(), it.applied.clone())).collect();
         let applier = Applier::new(Arc::clone(&self.settings), Arc::clone(context), target);
         let writer = Writer::new(applier, checkpoints, self.status.clone(), reporter);
         let mut claim = Claim::new(writer, applied);
         claim.recreated = recreated;
         claim.end_offset = end_offset;
+        claim.omissions = omissions;
+        claim.copies = copies;
         Ok(claim)
     }
 

@@ -84,6 +84,7 @@ impl Writer {
     }
 
     async fn follow_schema(&mut self, batch: &[Entry]) -> Result<()> {
+        self.applier.follower.departed = self.reporter.departed_tables();
         self.applier.follow_schema(batch).await?;
         let warning = self.applier.follower.warning();
         if self.status.borrow().schema_warning != warning {
@@ -261,6 +262,9 @@ impl Destination for Writer {
     }
 
     async fn commit(&mut self, round: &Round) -> Result<(), ConnectorError> {
+        for (table, json) in round.omissions() {
+            self.applier.target.store_omission(&table, json.as_deref()).await?;
+        }
         let changed = round.changed();
         let mut stored = Vec::new();
         for (partition, checkpoint) in

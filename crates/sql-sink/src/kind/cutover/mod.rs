@@ -17,6 +17,7 @@ use highwater_control::error::CommandError;
 use highwater_control::kind::{
     Comparison, CutoverLog, CutoverTarget, Marker, Rejected, TargetCheck,
 };
+use highwater_control::selection::Narrowing;
 use highwater_verify::{CopyOptions, CounterGap, Database, Engine, Listed, counter_gaps};
 use serde_json::Value;
 
@@ -40,6 +41,7 @@ pub(super) struct SqlCutover<'a> {
     pub(super) log: &'a CutoverLog<'a>,
     /// The limit on each statement.
     pub(super) timeout: Duration,
+    pub(super) narrowing: Narrowing,
 }
 
 impl SqlCutover<'_> {
@@ -66,6 +68,10 @@ impl CutoverTarget for SqlCutover<'_> {
         if let Some(stored) = sink_settings(sink) {
             self.target.keep_schema_of(stored, self.log.operator);
         }
+    }
+
+    fn narrow(&mut self, narrowing: Narrowing) {
+        self.narrowing = narrowing;
     }
 
     async fn markers(&mut self) -> Result<Vec<Marker>, CommandError> {
@@ -99,7 +105,8 @@ impl CutoverTarget for SqlCutover<'_> {
         is_sink_stopped: bool,
     ) -> Result<Vec<Rejected>, CommandError> {
         let configs = [&pipeline.source.config, &pipeline.sink.config];
-        let Some(schema) = Schema::of([&self.source, &self.target], configs) else {
+        let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
+        else {
             return Ok(Vec::new());
         };
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };

@@ -52,7 +52,7 @@ impl SqlCutover<'_> {
         options: &CopyOptions,
     ) -> Result<Captured<'t>, CommandError> {
         let source = self.connect_source().await?;
-        let tables = selected(&pipeline.source.config, all)?;
+        let tables = self.narrowing.tables(selected(&pipeline.source.config, all)?);
         let format = options.base.table_format.as_deref();
         let names = self.connect_target().await?.target_names(&source, format).await?;
         let own = all.iter().map(|table| &table.name);

@@ -1,4 +1,9 @@
-//! Applies a source connector's include and exclude lists to the tables of its database. No I/O.
+//! Applies a source connector's include and exclude lists to the tables of its database.
+//!
+//! `narrowing` applies a sink's own lists to those tables, and `checks` rejects mistakes in them.
+
+mod checks;
+mod narrowing;
 
 use highwater_cdc::filter::{self, NameFilter, WorkTable};
 use highwater_connector::qualified_name;
@@ -6,6 +11,8 @@ use highwater_verify::{Listed, TableName};
 use serde_json::Value;
 
 use crate::error::CommandError;
+
+pub use narrowing::{Narrowing, narrow_comparison};
 
 /// Returns a source connector's include and exclude lists for a kind of name, such as `table`.
 pub fn name_filter(config: &Value, kind: &str) -> Result<NameFilter, CommandError> {

@@ -1,0 +1,151 @@
+//! Applies a sink's own lists of tables and columns outside the sink, with the sink's own code.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use highwater_api::topics::SourceTables;
+use highwater_connector::{Config, Problem, TableDescription};
+use highwater_destination::selection::{KEYS, Selection, Selector};
+use highwater_verify::{CopyOptions, Listed};
+use serde_json::{Value, json};
+
+use super::qualified;
+use crate::connector::Pipeline;
+use crate::error::{CommandError, Exit};
+use crate::server::{Server, decode, existing, own_path};
+use crate::text::safe;
+
+/// The part of a source's tables and columns that one sink receives. The default is all of them.
+#[derive(Clone, Default)]
+pub struct Narrowing(pub(super) Arc<Selector>);
+
+fn selection_of(sink: &Value) -> Result<Selection, CommandError> {
+    let lists = KEYS.iter().fold(Config::default(), |config, key| {
+        config.with(key.name, sink[key.name].as_str().unwrap_or_default())
+    });
+    Selection::read(&lists).map_err(|Problem { key, message }| {
+        CommandError::unchanged(
+            Exit::Refused,
+            "CONFIG_INVALID",
+            format!("the sink's {key} {message}"),
+        )
+        .remedy(format!("correct {key}"))
+    })
+}
+
+/// Reads every version of a source's tables. A source that does not exist yet has none.
+async fn versions(api: &dyn Server, source: &str) -> Result<Vec<TableDescription>, CommandError> {
+    let answer = existing(api.get(&own_path(source, "/tables?versions=true")).await)?;
+    let Some(answer) = answer else { return Ok(Vec::new()) };
+    decode(&json!(decode::<SourceTables>(&answer)?.versions.unwrap_or_default()))
+}
+
+impl Narrowing {
+    /// Applies a sink's configuration to all descriptions in its source's schema topic. Without
+    /// descriptions, present names decide.
+    pub fn new(sink: &Value, versions: &[TableDescription]) -> Result<Self, CommandError> {
+        let selection = selection_of(sink)?;
+        let versions = if selection.is_empty() { &[] } else { versions };
+        Ok(Self::of(selection, versions))
+    }
+
+    fn of(selection: Selection, versions: &[TableDescription]) -> Self {
+        let mut selector = Selector::new(selection);
+        selector.update(versions);
+        Self(Arc::new(selector))
+    }
+
+    /// Applies a sink's configuration to the tables of the connector `source`, following their
+    /// renames. Calls the server only if the sink has a list.
+    pub async fn load(api: &dyn Server, source: &str, sink: &Value) -> Result<Self, CommandError> {
+        let selection = selection_of(sink)?;
+        if selection.is_empty() {
+            return Ok(Self::default());
+        }
+        Ok(Self::of(selection, &versions(api, source).await?))
+    }
+
+    /// Returns the selected tables that need a snapshot, because an earlier selection left out rows
+    /// or values. `omissions` are those that the sink has stored in its target.
+    pub async fn unfilled(
+        api: &dyn Server,
+        source: &str,
+        sink: &Value,
+        omissions: &[String],
+    ) -> Result<BTreeSet<String>, CommandError> {
+        if omissions.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let narrowing = Self::of(selection_of(sink)?, &versions(api, source).await?);
+        Ok(narrowing.0.unfilled_tables(omissions))
+    }
+
+    /// Returns true if the sink receives everything.
+    pub fn is_empty(&self) -> bool {
+        self.0.selection().is_empty()
+    }
+
+    /// Returns true if the sink receives the table with this qualified name.
+    pub fn selects(&self, table: &str) -> bool {
+        self.0.selects(table, &[])
+    }
+
+    /// Returns the present names of the columns that the sink hides in a described table.
+    pub fn hidden_columns(&self, table: &str) -> Vec<String> {
+        self.0.hidden_columns(table).map(str::to_owned).collect()
+    }
+
+    pub(super) fn selects_listed(&self, table: &Listed) -> bool {
+        let parents: Vec<_> = table.ancestors.iter().map(qualified).collect();
+        self.0.selects(&qualified(&table.name), &parents)
+    }
+
+    /// Keeps the tables that the sink receives.
+    pub fn tables(&self, mut tables: Vec<Listed>) -> Vec<Listed> {
+        if !self.0.selection().lists_tables() {
+            return tables;
+        }
+        // A partitioned table may have no description, but its partitions know its former names.
+        let (mut with_selected, mut with_others) = (BTreeSet::new(), BTreeSet::new());
+        for table in tables.iter().filter(|table| !table.is_partitioned) {
+            let parents =
+                if self.selects_listed(table) { &mut with_selected } else { &mut with_others };
+            parents.extend(table.ancestors.iter().cloned());
+        }
+        tables.retain(|table| {
+            match (with_selected.contains(&table.name), with_others.contains(&table.name)) {
+                (true, false) => true,
+                (false, true) => false,
+                _ => self.selects_listed(table),
+            }
+        });
+        tables
+    }
+}
+
+/// Limits a comparison to the tables and columns that a pipeline's sink selects.
+pub async fn narrow_comparison(
+    api: &dyn Server,
+    pipeline: &Pipeline,
+    tables: &mut Vec<Listed>,
+    options: &mut CopyOptions,
+) -> Result<(), CommandError> {
+    let narrowing = Narrowing::load(api, &pipeline.source.name, &pipeline.sink.config).await?;
+    let listed = tables.len();
+    *tables = narrowing.tables(std::mem::take(tables));
+    if tables.len() < listed {
+        api.operator().note(&format!(
+            "Not compared: {} of {listed} tables, which connector {} does not select.",
+            listed - tables.len(),
+            safe(&pipeline.sink.name)
+        ));
+    }
+    for table in tables.iter() {
+        for column in narrowing.hidden_columns(&qualified(&table.name)) {
+            // A partition may be compared as a part of its partitioned table.
+            let names = table.ancestors.iter().chain([&table.name]);
+            options.base.ignored_columns.extend(names.map(|name| format!("{name}.{column}")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! Shows a sink only the selected parts of the table descriptions.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    Attempt, ConnectorError, Receipt, SideTopics, SinkContext, SinkRecord, TableDescription,
+    TopicPartition,
+};
+use parking_lot::Mutex;
+
+use super::Selector;
+use crate::Result;
+
+/// The worker's context, with descriptions that match the narrowed records.
+pub(crate) struct NarrowedContext {
+    pub(crate) inner: Arc<dyn SinkContext>,
+    pub(crate) selector: Arc<Mutex<Selector>>,
+}
+
+#[async_trait]
+impl SinkContext for NarrowedContext {
+    async fn table_descriptions(&self, topic: &str) -> Result<Vec<TableDescription>> {
+        let all = self.inner.table_descriptions(topic).await?;
+        let mut selector = self.selector.lock();
+        selector.update(&all);
+        Ok(all.iter().filter_map(|table| selector.narrowed(&table.key())).collect())
+    }
+
+    fn rewind(&self, partition: &TopicPartition, offset: i64) {
+        self.inner.rewind(partition, offset);
+    }
+
+    fn request_commit(&self) {
+        self.inner.request_commit();
+    }
+
+    async fn report(&self, record: &SinkRecord, error: ConnectorError) -> Result<()> {
+        self.inner.report(record, error).await
+    }
+
+    fn keeps_dead_letters(&self) -> bool {
+        self.inner.keeps_dead_letters()
+    }
+
+    fn note_attempt(&self, attempt: Attempt) {
+        self.inner.note_attempt(attempt);
+    }
+
+    fn side_topics(&self) -> Option<&dyn SideTopics> {
+        self.inner.side_topics()
+    }
+
+    async fn publish(&self, receipts: &[Receipt]) -> Result<()> {
+        self.inner.publish(receipts).await
+    }
+
+    async fn flush_reports(&self) -> Result<()> {
+        self.inner.flush_reports().await
+    }
+
+    async fn topic_id(&self, topic: &str) -> Result<Option<String>> {
+        self.inner.topic_id(topic).await
+    }
+}

@@ -1,0 +1,104 @@
+//! Remembers what a selection has kept from each table's copy. No I/O.
+//!
+//! The sink stores the omissions with its checkpoint. A later, wider selection can then tell which
+//! copies need a snapshot, whenever and however the settings were changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cdc::decode::Operation;
+use serde::{Deserialize, Serialize};
+
+use super::selector::Verdict;
+
+/// The omissions by table id.
+pub(crate) type Omissions = BTreeMap<String, Omission>;
+
+/// The rows and values of one table that were left out since its last complete snapshot.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Omission {
+    /// The table's id, or its name if it has none.
+    pub(crate) id: String,
+    /// The table's name at the sink's position.
+    name: String,
+    pub(super) lacks_rows: bool,
+    /// The ids of the columns whose values were removed.
+    pub(super) columns: BTreeSet<String>,
+    /// While a snapshot runs, the columns whose values were removed since it began.
+    snapshot: Option<BTreeSet<String>>,
+}
+
+impl Omission {
+    pub(crate) fn parse_all(stored: &[String]) -> Omissions {
+        let parsed = stored.iter().filter_map(|json| serde_json::from_str::<Self>(json).ok());
+        parsed.map(|omission| (omission.id.clone(), omission)).collect()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.lacks_rows && self.columns.is_empty()
+    }
+
+    /// Returns the stored form, or `None` if the copy lacks nothing.
+    pub(crate) fn json(&self) -> Option<String> {
+        serde_json::to_string(self).ok().filter(|_| !self.is_empty())
+    }
+
+    /// Replaces the table's entry in `all`.
+    pub(crate) fn store_in(self, all: &mut Omissions) {
+        match self.is_empty() {
+            true => all.remove(&self.id),
+            false => all.insert(self.id.clone(), self),
+        };
+    }
+
+    /// Returns a table's omission after one of its records, or `None` if it stays the same.
+    pub(super) fn after(
+        old: Option<&Self>,
+        verdict: &Verdict,
+        operation: Operation,
+        is_written: bool,
+    ) -> Option<Self> {
+        let (table, name) = (&verdict.table, &verdict.table.table);
+        let hidden = || verdict.hidden.iter().map(|it| it.id.as_ref().unwrap_or(&it.name));
+        let changed = |change: &dyn Fn(&mut Self)| {
+            let blank =
+                || Self { id: verdict.id().to_owned(), name: name.clone(), ..Self::default() };
+            let mut new = old.cloned().unwrap_or_else(blank);
+            change(&mut new);
+            Some(new).filter(|new| old.map_or(!new.is_empty(), |old| old != new))
+        };
+        match operation {
+            Operation::Ddl if table.identity.is_dropped => {
+                old.map(|old| Self { id: old.id.clone(), ..Self::default() })
+            }
+            Operation::Ddl => changed(&|new| new.name.clone_from(name)),
+            _ if !is_written => match old {
+                Some(old) if old.lacks_rows && old.snapshot.is_none() => None,
+                _ => changed(&|new| (new.lacks_rows, new.snapshot) = (true, None)),
+            },
+            // A renamed table has an empty snapshot under its former name, which fills nothing.
+            Operation::SnapshotBegin | Operation::SnapshotEnd
+                if old.is_none_or(|old| old.name != *name) =>
+            {
+                None
+            }
+            Operation::SnapshotBegin => changed(&|new| new.snapshot = Some(BTreeSet::new())),
+            Operation::SnapshotEnd => changed(&|new| {
+                if let Some(columns) = new.snapshot.take() {
+                    (new.lacks_rows, new.columns) = (false, columns);
+                }
+            }),
+            Operation::Gap => changed(&|new| new.snapshot = None),
+            _ => {
+                let newest = old.map(|old| old.snapshot.as_ref().unwrap_or(&old.columns));
+                if hidden().all(|id| newest.is_some_and(|known| known.contains(id))) {
+                    return None;
+                }
+                changed(&|new| {
+                    new.columns.extend(hidden().cloned());
+                    new.snapshot.iter_mut().for_each(|own| own.extend(hidden().cloned()));
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Removes the hidden columns from a trail's record, so that not even its dead letter has them. No I/O.
+
+use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
+use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use highwater_connector::{ColumnStates, LogRecord, STATES_HEADER};
+use serde_json::value::RawValue;
+
+use super::selector::Verdict;
+
+/// Returns the name of a hidden column that is part of the table's or the record's key.
+pub(super) fn hidden_key<'a>(verdict: &'a Verdict, event: &ChangeEvent<'_>) -> Option<&'a str> {
+    let first = verdict.hidden.first().and(event.key);
+    let key = first.and_then(key_columns).and_then(Image::parse);
+    verdict.hidden.iter().map(|column| column.name.as_str()).find(|name| {
+        verdict.table.key_columns().any(|own| own == *name)
+            || key.as_ref().is_some_and(|key| key.value(name).is_some())
+    })
+}
+
+/// Returns the record without the hidden columns, or `None` if it is malformed. `event` must have
+/// been decoded from `record`, and `change` replaces its schema change.
+pub(super) fn narrowed(
+    record: &LogRecord,
+    event: &ChangeEvent<'_>,
+    change: Option<SchemaChange>,
+    verdict: &Verdict,
+) -> Option<LogRecord> {
+    let (value, envelope) = (record.value.as_deref()?, &event.envelope);
+    let mut edits: Vec<(&RawValue, Vec<u8>)> = Vec::new();
+    for image in [envelope.before, envelope.after].into_iter().flatten() {
+        edits.push((image, narrowed_row(image, verdict)?));
+    }
+    // A statement can quote a column's default or a partition's bounds.
+    edits.extend(envelope.ddl.map(|statement| (statement, b"null".to_vec())));
+    if let Some((json, change)) = envelope.schema_change.zip(change) {
+        edits.push((json, serde_json::to_vec(&narrowed_change(change, verdict)).ok()?));
+    }
+    // Each part borrows from the value. All other bytes stay, because the sinks' parsers rely on them.
+    edits.sort_by_key(|(part, _)| part.get().as_ptr().addr());
+    let (mut narrowed, mut done) = (Vec::with_capacity(value.len()), 0);
+    for (part, replacement) in edits {
+        let start = part.get().as_ptr().addr().checked_sub(value.as_ptr().addr())?;
+        narrowed.extend_from_slice(value.get(done..start)?);
+        narrowed.extend(replacement);
+        done = start + part.get().len();
+    }
+    narrowed.extend_from_slice(value.get(done..)?);
+
+    let mut headers = record.headers.clone();
+    if !event.states.is_empty() {
+        let kept =
+            |names: &[String]| names.iter().filter(|it| !verdict.hides(it)).cloned().collect();
+        let ColumnStates { unchanged, unavailable } = &event.states;
+        let states = ColumnStates { unchanged: kept(unchanged), unavailable: kept(unavailable) };
+        headers.retain(|(name, _)| name != STATES_HEADER);
+        if !states.is_empty() {
+            headers.push((STATES_HEADER.to_owned(), states.encode().into()));
+        }
+    }
+    let (from, key) = (record.from.clone(), record.key.clone());
+    Some(LogRecord { from, key, value: Some(narrowed.into()), headers, ..*record })
+}
+
+fn narrowed_row(image: &RawValue, verdict: &Verdict) -> Option<Vec<u8>> {
+    let mut row = Vec::with_capacity(image.get().len());
+    row.push(b'{');
+    for (name, json) in Image::parse(image)?.0.iter().filter(|(name, _)| !verdict.hides(name)) {
+        if row.len() > 1 {
+            row.push(b',');
+        }
+        serde_json::to_writer(&mut row, name).ok()?;
+        row.push(b':');
+        row.extend_from_slice(json.as_bytes());
+    }
+    row.push(b'}');
+    Some(row)
+}
+
+fn narrowed_change(mut change: SchemaChange, verdict: &Verdict) -> SchemaChange {
+    change.columns.retain(|column| !verdict.hides(&column.name));
+    verdict.conceal_bounds(&mut change.parents);
+    change.actions.retain_mut(|action| match action {
+        SchemaAction::ColumnRenamed { to: name, .. }
+        | SchemaAction::ColumnRetyped { name, .. }
+        | SchemaAction::NullabilityChanged { name, .. }
+        | SchemaAction::ColumnAdded { name, .. } => !verdict.hides(name),
+        SchemaAction::PartitionDetached { parents } => {
+            verdict.conceal_bounds(parents);
+            true
+        }
+        _ => true,
+    });
+    change
+}

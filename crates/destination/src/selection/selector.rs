@@ -1,0 +1,434 @@
+//! Decides which tables and columns a destination receives, in every version of each table. No I/O.
+//!
+//! Nothing is stored. The schema topic keeps all versions, so every task and every command derives
+//! the same decisions from it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use highwater_cdc::columns::{ColumnName, SourceTable};
+use highwater_cdc::rules::Lineage;
+use highwater_cdc::schema::{ObservedColumns, SchemaChange, SchemaHistory};
+use highwater_connector::{
+    Column, HiddenColumn, Parent, TableDescription, TableIdentity, TableKey,
+};
+
+use super::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, INCLUDED_TABLES, Omission, Selection, spellings};
+
+/// The decision about one version of a table.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    /// The source's description.
+    pub(super) table: Arc<TableDescription>,
+    pub(super) is_selected: bool,
+    /// The columns that this destination must not receive.
+    pub(super) hidden: Vec<HiddenColumn>,
+    /// The names of the table and its parents up to this version.
+    former_names: BTreeSet<String>,
+    warnings: Vec<String>,
+}
+
+impl Verdict {
+    /// Returns the table's id, or its name if the source has no ids.
+    pub(super) fn id(&self) -> &str {
+        self.table.identity.id.as_ref().unwrap_or(&self.table.table)
+    }
+
+    pub(super) fn hides(&self, column: &str) -> bool {
+        self.hidden.iter().any(|hidden| hidden.name == column)
+    }
+
+    /// Removes the bounds that would reveal the values of a hidden column.
+    pub(super) fn conceal_bounds(&self, parents: &mut [Parent]) {
+        for parent in parents {
+            parent.bounds.take_if(|bounds| bounds.columns().iter().any(|name| self.hides(name)));
+        }
+    }
+}
+
+/// The names that each column has in later versions, by the ids of its table and of itself.
+type LaterNames = HashMap<(String, String), BTreeSet<String>>;
+
+/// Applies a [`Selection`] to the table descriptions of one trail.
+#[derive(Default)]
+pub struct Selector {
+    selection: Selection,
+    lineage: Lineage,
+    /// The descriptions as a source with this selection would have stored them.
+    history: SchemaHistory,
+    versions: HashMap<TableKey, Arc<Verdict>>,
+    by_id: HashMap<String, Arc<Verdict>>,
+    by_name: BTreeMap<String, Arc<Verdict>>,
+    /// The settings and patterns that have matched no name so far.
+    unmatched: Vec<(&'static str, String)>,
+    /// The number of decisions so far, which orders `history`.
+    pub(super) steps: u64,
+}
+
+impl Selector {
+    /// Creates a selector that knows no description, and so decides by names alone.
+    pub fn new(selection: Selection) -> Self {
+        let mut unmatched = Vec::new();
+        for (key, list) in [
+            (INCLUDED_TABLES, &selection.tables.include),
+            (EXCLUDED_TABLES, &selection.tables.exclude),
+            (EXCLUDED_COLUMNS, &selection.columns),
+        ] {
+            unmatched.extend(list.unmatched(&[]).into_iter().map(|item| (key, item.to_owned())));
+        }
+        Self { selection, unmatched, ..Self::default() }
+    }
+
+    /// Returns the lists that the selector applies.
+    pub const fn selection(&self) -> &Selection {
+        &self.selection
+    }
+
+    /// Takes all descriptions of the schema topic, in any order, and decides about the new ones.
+    pub fn update(&mut self, all: &[TableDescription]) {
+        let is_known = |table: &&TableDescription| {
+            self.versions.get(&table.key()).is_some_and(|known| *known.table == **table)
+        };
+        // In a new generation, table versions can start again.
+        if all.iter().filter(is_known).count() < self.versions.len() {
+            *self = Self { steps: self.steps, ..Self::new(self.selection.clone()) };
+        }
+        let fresh = all.iter().filter(|table| !self.versions.contains_key(&table.key()));
+        let fresh = in_order(fresh.cloned().map(Arc::new).collect());
+        // A rule that was written after a rename must also cover the records from before it.
+        let mut later = LaterNames::new();
+        for table in &fresh {
+            self.lineage.add(Arc::clone(table));
+            for column in &table.columns {
+                if let Some(ids) = table.identity.id.clone().zip(column.id.clone()) {
+                    later.entry(ids).or_default().insert(column.name.clone());
+                }
+            }
+        }
+        for table in fresh {
+            let aliases = self.lineage.aliases(&table.key()).unwrap_or_default();
+            let verdict = self.decide(table, aliases.former_tables, aliases.tables, &later);
+            self.versions.insert(verdict.table.key(), verdict);
+        }
+    }
+
+    /// Decides about the version that a `ddl` record announces before the source has described it.
+    pub(super) fn announce(&mut self, change: &SchemaChange) -> Arc<Verdict> {
+        let mut table = change.description();
+        table.identity.is_displaced = change.is_displaced;
+        let own = change.table_id.as_ref().and_then(|id| self.by_id.get(id));
+        if let Some(own) = own {
+            table.identity.hidden.clone_from(&own.table.identity.hidden);
+            table.identity.dropped_columns.extend(own.table.identity.dropped_columns.clone());
+        }
+        let earlier = own.into_iter().chain(self.by_name.get(&change.table));
+        let mut names: BTreeSet<_> = earlier.flat_map(|it| it.former_names.clone()).collect();
+        names.extend(own_names(&table));
+        // A guess must not shape the decisions about later versions, which a restart would not repeat.
+        let history = self.history.clone();
+        let verdict = self.decide(Arc::new(table), names.clone(), names, &LaterNames::new());
+        self.history = history;
+        verdict
+    }
+
+    fn decide(
+        &mut self,
+        table: Arc<TableDescription>,
+        former_names: BTreeSet<String>,
+        aliases: BTreeSet<String>,
+        later: &LaterNames,
+    ) -> Arc<Verdict> {
+        self.steps += 1;
+        let own = own_names(&table);
+        let others = aliases.into_iter().filter(|name| !own.contains(name));
+        let names: Vec<_> = own.iter().cloned().chain(others).collect();
+        let columns = all_columns(&table);
+        self.note_names(&names, columns.iter().map(|column| column.name.as_str()));
+        let is_selected = self.selection.selects(&names);
+        let (hidden, mut warnings) = self.follow_columns(&table, &names, columns, later);
+        if !is_selected {
+            warnings.clear();
+            let is_excluded = |name: &&String| self.selection.tables.exclude.matches(name);
+            if self.selection.selects(&own)
+                && let Some(former) = spellings(&names).iter().find(is_excluded)
+            {
+                warnings.push(format!(
+                    "table {} stays excluded, because it was {former}; to write it, remove the item of \
+                     {EXCLUDED_TABLES} that matches {former}, or else add its new name",
+                    table.table
+                ));
+            }
+        }
+        let verdict = Arc::new(Verdict { table, is_selected, hidden, former_names, warnings });
+        self.by_id.insert(verdict.id().to_owned(), Arc::clone(&verdict));
+        if !verdict.table.identity.is_displaced {
+            self.by_name.insert(verdict.table.table.clone(), Arc::clone(&verdict));
+        }
+        verdict
+    }
+
+    /// Returns a version's hidden columns and their warnings, by the rules that sources follow.
+    fn follow_columns(
+        &mut self,
+        table: &TableDescription,
+        names: &[String],
+        columns: Vec<Column>,
+        later: &LaterNames,
+    ) -> (Vec<HiddenColumn>, Vec<String>) {
+        if !self.selection.lists_columns() {
+            return (Vec::new(), Vec::new());
+        }
+        let mut identity = TableIdentity { hidden: Vec::new(), ..table.identity.clone() };
+        let named = |column: &Column| {
+            let others = identity.id.clone().zip(column.id.clone()).and_then(|ids| later.get(&ids));
+            ColumnName {
+                id: column.id.clone(),
+                name: column.name.clone(),
+                later_names: others.into_iter().flatten().cloned().collect(),
+                ..ColumnName::default()
+            }
+        };
+        let position = format!("{:020}", self.steps);
+        let (name, at) = (table.table.as_str(), (position.as_str(), 0));
+        let source = SourceTable {
+            table: name,
+            names: &spellings(names),
+            related: &[],
+            identity: &identity,
+            columns: &columns.iter().map(named).collect::<Vec<_>>(),
+        };
+        let followed = self.selection.rules.follow(&self.history, &source, at);
+        if identity.is_rebuilt {
+            self.history.drop_rebuilt(name, identity.id.as_deref(), at);
+        } else if identity.is_dropped {
+            self.history.drop_table(name, identity.id.as_deref(), at);
+        } else {
+            identity.hidden.clone_from(&followed.hidden);
+            let seen =
+                ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
+            self.history.resolve(name, seen, at);
+        }
+        let present = followed.hidden.into_iter().filter(|column| column.position.is_some());
+        (present.collect(), followed.warnings)
+    }
+
+    /// Notes that a table with these qualified names and these columns exists.
+    pub fn note_names<'a>(&mut self, names: &[String], columns: impl Iterator<Item = &'a str>) {
+        if self.unmatched.is_empty() {
+            return;
+        }
+        let tables = spellings(names);
+        let columns = columns.flat_map(|name| tables.iter().map(move |it| format!("{it}.{name}")));
+        let columns: Vec<_> = columns.collect();
+        let lists = &self.selection;
+        let left = [
+            (INCLUDED_TABLES, lists.tables.include.unmatched(&tables)),
+            (EXCLUDED_TABLES, lists.tables.exclude.unmatched(&tables)),
+            (EXCLUDED_COLUMNS, lists.columns.unmatched(&columns)),
+        ];
+        self.unmatched.retain(|(key, item)| {
+            left.iter().any(|(own, items)| own == key && items.contains(&item.as_str()))
+        });
+    }
+
+    /// Returns each pattern that has matched no present or former name, with its setting.
+    pub fn unmatched(&self) -> &[(&'static str, String)] {
+        &self.unmatched
+    }
+
+    /// Returns true if the source has described no table.
+    pub fn is_blank(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// Returns the decision about a version of a table, or about its newest one.
+    pub(super) fn verdict(&self, table: &str, version: Option<u32>) -> Option<&Arc<Verdict>> {
+        match version {
+            Some(version) => self.versions.get(&TableKey { table: table.to_owned(), version }),
+            None => self.by_name.get(table),
+        }
+    }
+
+    /// Returns true if the sink receives the records of a version. Once a rename has excluded a
+    /// table, the empty snapshot of its former name must not empty the copy.
+    pub(super) fn admits(&self, verdict: &Verdict) -> bool {
+        verdict.is_selected && self.by_id.get(verdict.id()).is_none_or(|newest| newest.is_selected)
+    }
+
+    fn is_current(&self, verdict: &Arc<Verdict>) -> bool {
+        let newest = [self.by_id.get(verdict.id()), self.by_name.get(&verdict.table.table)];
+        !verdict.table.identity.is_dropped
+            && newest.iter().all(|newest| newest.is_some_and(|it| Arc::ptr_eq(it, verdict)))
+    }
+
+    /// Returns the decisions about the tables that exist now.
+    pub(super) fn current(&self) -> impl Iterator<Item = &Arc<Verdict>> {
+        self.by_name.values().filter(|verdict| self.is_current(verdict))
+    }
+
+    fn named(&self, table: &str) -> Option<&Arc<Verdict>> {
+        self.by_name.get(table).filter(|verdict| self.is_current(verdict))
+    }
+
+    /// Returns true if the table that has this qualified name now is selected. The names of its
+    /// `parents` matter only until the source has described it.
+    pub fn selects(&self, table: &str, parents: &[String]) -> bool {
+        match self.named(table) {
+            Some(verdict) => verdict.is_selected,
+            None => self.selection.selects(&[&[table.to_owned()], parents].concat()),
+        }
+    }
+
+    /// Returns the names of a described table's hidden columns.
+    pub fn hidden_columns(&self, table: &str) -> impl Iterator<Item = &str> {
+        self.named(table).into_iter().flat_map(|it| &it.hidden).map(|column| column.name.as_str())
+    }
+
+    /// Returns a version as the sink sees it, or `None` if the sink does not receive it.
+    pub(super) fn narrowed(&self, key: &TableKey) -> Option<TableDescription> {
+        let verdict = self.versions.get(key).filter(|verdict| verdict.is_selected)?;
+        let mut table = TableDescription::clone(&verdict.table);
+        table.columns.retain(|column| !verdict.hides(&column.name));
+        let TableIdentity { hidden, parents, cascades, .. } = &mut table.identity;
+        hidden.retain(|column| column.position.is_none() || !verdict.hides(&column.name));
+        hidden.extend(verdict.hidden.iter().cloned());
+        verdict.conceal_bounds(parents);
+        // The sink would otherwise change, or report as incomplete, a table that it does not copy.
+        cascades.retain(|key| match self.by_id.get(&key.table_id) {
+            Some(child) => child.is_selected,
+            None => self.selects(&key.table, &[]),
+        });
+        Some(table)
+    }
+
+    /// Returns the name of the table if it lacks rows or values that are selected now.
+    pub(super) fn unfilled(&self, omission: &Omission) -> Option<&str> {
+        let verdict = self.by_id.get(&omission.id);
+        let verdict = verdict.filter(|it| it.is_selected && self.is_current(it))?;
+        let is_withheld = |name: &str| {
+            let mut by_source = verdict.table.identity.hidden.iter();
+            verdict.hides(name) || by_source.any(|it| it.is_excluded && it.name == name)
+        };
+        let is_revealed = |column: &Column| {
+            omission.columns.contains(column.id.as_ref().unwrap_or(&column.name))
+                && !is_withheld(&column.name)
+        };
+        (omission.lacks_rows || verdict.table.columns.iter().any(is_revealed))
+            .then_some(verdict.table.table.as_str())
+    }
+
+    /// Returns the selected tables that need a snapshot, given a sink's stored
+    /// [omissions](crate::Round::omissions).
+    pub fn unfilled_tables(&self, stored: &[String]) -> BTreeSet<String> {
+        let omissions = Omission::parse_all(stored);
+        omissions.values().filter_map(|it| self.unfilled(it)).map(str::to_owned).collect()
+    }
+
+    /// Returns the tables that cannot be written as selected, each with the reason.
+    pub(super) fn refusals(&self) -> BTreeMap<String, String> {
+        let mut found = BTreeMap::new();
+        for (partition, root) in self.merged_partitions().filter(|(_, root)| root.is_selected) {
+            let names = own_names(&partition.table);
+            let is_exposed = |column: &Column| {
+                !root.hides(&column.name) && self.selection.excludes_column(&names, &column.name)
+            };
+            if !partition.is_selected || root.table.columns.iter().any(is_exposed) {
+                let what = format!(
+                    "the sink excludes partition {} or one of its columns, but the source publishes its \
+                     rows as those of {}",
+                    partition.table.table, root.table.table
+                );
+                found.insert(root.id().to_owned(), what);
+            }
+        }
+        found
+    }
+
+    /// Returns each partition whose rows arrive under the name of a partitioned table, with that table.
+    fn merged_partitions(&self) -> impl Iterator<Item = (&Arc<Verdict>, &Arc<Verdict>)> {
+        self.current().filter(|verdict| verdict.table.columns.is_empty()).filter_map(|partition| {
+            let parents = partition.table.identity.parents.iter();
+            let mut described = parents.filter_map(|parent| self.by_id.get(parent.id.as_ref()?));
+            Some((partition, described.find(|root| !root.table.columns.is_empty())?))
+        })
+    }
+
+    /// Returns the warnings about the tables that exist now (rule U5).
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let unmatched = self.unmatched.iter().filter(|_| !self.is_blank());
+        let mut all: Vec<_> = unmatched
+            .map(|(key, item)| format!("{item} in {key} matches nothing in the trail; correct it"))
+            .collect();
+        for verdict in self.current() {
+            all.extend(verdict.warnings.iter().cloned());
+            let TableDescription { table, identity, .. } = &*verdict.table;
+            let keys = identity.cascades.iter().filter(|key| {
+                !verdict.is_selected
+                    && identity.id.as_ref() == Some(&key.parent_id)
+                    && self.by_id.get(&key.table_id).is_some_and(|child| child.is_selected)
+            });
+            all.extend(keys.map(|key| {
+                format!(
+                    "the copy of {} misses the foreign key actions of {table}, which the source does not \
+                     log; select {table} too",
+                    key.table
+                )
+            }));
+        }
+        let lost =
+            self.merged_partitions().filter(|(own, root)| own.is_selected && !root.is_selected);
+        all.extend(lost.map(|(own, root)| {
+            let (own, root) = (&own.table.table, &root.table.table);
+            format!("partition {own} is not written, because the source publishes its rows as those of {root}; select {root}")
+        }));
+        all
+    }
+}
+
+fn own_names(table: &TableDescription) -> Vec<String> {
+    let parents = table.identity.parents.iter().map(|parent| &parent.table);
+    [&table.table].into_iter().chain(parents).cloned().collect()
+}
+
+/// Returns a table's columns with those that the source excludes, which would otherwise seem to have
+/// vanished.
+fn all_columns(table: &TableDescription) -> Vec<Column> {
+    let mut columns = table.columns.clone();
+    for HiddenColumn { id, name, position, is_excluded, .. } in &table.identity.hidden {
+        let is_listed = columns.iter().any(|it| it.name == *name || id.is_some() && it.id == *id);
+        if let Some(position) = position.filter(|_| *is_excluded && !is_listed) {
+            let column = Column { id: id.clone(), name: name.clone(), ..Column::default() };
+            columns.insert(position.min(columns.len()), column);
+        }
+    }
+    columns
+}
+
+/// Sorts descriptions so that each follows the earlier ones of its id and of its name. Log positions
+/// alone would not do, because they can go back after an offset reset.
+fn in_order(mut tables: Vec<Arc<TableDescription>>) -> Vec<Arc<TableDescription>> {
+    tables.sort_by_cached_key(|it| (it.from_position.clone(), it.from_index, it.key()));
+    let mut earlier = vec![Vec::<usize>::new(); tables.len()];
+    let (mut by_name, mut by_id) = (BTreeSet::new(), BTreeSet::new());
+    for (at, table) in tables.iter().enumerate() {
+        by_name.insert((&table.table, table.version, at));
+        by_id.extend(table.identity.id.as_ref().map(|id| (id, table.identity.revision, at)));
+    }
+    for chain in [by_name, by_id] {
+        for (before, after) in chain.iter().zip(chain.iter().skip(1)) {
+            earlier[after.2].extend((before.0 == after.0).then_some(before.2));
+        }
+    }
+    let (mut sorted, mut is_seen) = (Vec::new(), vec![false; tables.len()]);
+    for first in 0..tables.len() {
+        let mut path = Vec::from_iter((!is_seen[first]).then_some(first));
+        while let Some(&at) = path.last() {
+            is_seen[at] = true;
+            match earlier[at].iter().find(|before| !is_seen[**before]) {
+                Some(before) => path.push(*before),
+                None => sorted.extend(path.pop().map(|at| Arc::clone(&tables[at]))),
+            }
+        }
+    }
+    sorted
+}
