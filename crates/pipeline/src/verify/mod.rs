@@ -18,7 +18,7 @@ use highwater_control::kind::{
     Comparison, INCOMPLETE, Kinds, SourceTables, VerifyOptions, recheck_for,
 };
 use highwater_control::operator::Operator;
-use highwater_control::selection::{qualified, selected};
+use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::{Server, fetch, own_path};
 use highwater_control::text::safe;
 use highwater_verify::{CopyOptions, Database, Listed, Options};
@@ -62,8 +62,9 @@ impl Verification {
         let may_have_sink = verifier.connect(operator, statement_timeout).await?;
         let all = database.tables().await?;
         let named = source.tables(&options.tables);
-        let tables = named_tables(kinds.source(source_url)?, &database.name, &all, &named)?;
+        let mut tables = named_tables(kinds.source(source_url)?, &database.name, &all, &named)?;
         require_columns(&mut database, &options.copy.base.ignored_columns).await?;
+        let listed = tables.len();
         let mut pipeline = None;
         if may_have_sink
             && let Ok(api) = server()
@@ -73,6 +74,7 @@ impl Verification {
             candidates.retain(|candidate| verifier.may_be_writer(&candidate.sink));
             if let Some(found) = only_pipeline(candidates, options.connector.as_deref()) {
                 verifier.configure(&found.sink, &mut options.copy);
+                narrow_comparison(&api, &found, &mut tables, &mut options.copy).await?;
                 match ignore_hidden_columns(&api, &found.source.name, &all, &mut options.copy).await
                 {
                     Err(error) if options.connector.is_some() => return Err(error),
@@ -81,7 +83,7 @@ impl Verification {
             }
         }
         let mut side = SourceTables::new(database, source.address(), &tables, options.copy);
-        side.is_whole = named.is_empty();
+        side.is_whole = named.is_empty() && tables.len() == listed;
         let sink = pipeline.as_ref().map(|pipeline| &pipeline.sink);
         let comparison = verifier.compare(operator, side, sink).await?;
         Ok(Self { comparison, pipeline, tables: all, recheck })

@@ -14,7 +14,7 @@ use highwater_control::endpoint::source_address;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::Host;
 use highwater_control::kind::{Comparison, INCOMPLETE, Kinds, Settings, SourceTables, TargetKind};
-use highwater_control::selection::{qualified, selected};
+use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::Server;
 use highwater_verify::{CopyOptions, Database, Engine, Listed, TableReport};
 use serde_json::json;
@@ -155,7 +155,8 @@ impl StoredPipeline {
                 Database::connect(&address, "source", options.base.statement_timeout).await?;
             verifier.connect(api.operator(), options.base.statement_timeout).await?;
             let all = database.tables().await?;
-            let tables = selected(&pipeline.source.config, &all)?;
+            let mut tables = selected(&pipeline.source.config, &all)?;
+            narrow_comparison(api, pipeline, &mut tables, &mut options).await?;
             verifier.configure(&pipeline.sink, &mut options);
             ignore_hidden_columns(api, &self.source, &all, &mut options).await?;
             let mut side = SourceTables::new(database, &address, &tables, options);
