@@ -7,6 +7,7 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{TargetCheck, TargetState};
 use highwater_control::remedy::RETRY;
+use highwater_control::selection::Narrowing;
 use highwater_control::server::status::failure;
 use highwater_control::server::{Server, decode, fetch, own_path, path};
 use highwater_control::text::{items, or_dash, printable, shell_word};
@@ -45,7 +46,7 @@ impl<'a> Goal<'a> {
                 }
             };
             if state == TargetState::Complete {
-                through_outage(async || no_stale_table(api, names.source).await).await?;
+                through_outage(async || no_stale_table(api, names).await).await?;
                 return Ok(end);
             }
         }
@@ -61,8 +62,9 @@ impl<'a> Goal<'a> {
         while self.has_barriers {
             match catch_up::barrier(api, names.source).await {
                 Ok(reached) => {
-                    return match reached.stale_tables.first() {
-                        Some(table) => Err(stale(names.source, table)),
+                    let tables = reached.stale_tables;
+                    return match first_selected(api, names, tables, |it| &it.table).await? {
+                        Some(table) => Err(stale(names.source, &table)),
                         None => Ok(reached.offset),
                     };
                 }
@@ -104,18 +106,36 @@ impl<'a> Goal<'a> {
     }
 }
 
-/// Fails if the source connector reports a table as stale, or reports that a table's last snapshot
-/// failed.
-async fn no_stale_table(api: &dyn Server, source: &str) -> Result<(), CommandError> {
+/// Returns the first entry about a table that the sink selects. Other tables do not concern its target.
+async fn first_selected<T>(
+    api: &dyn Server,
+    names: Connectors<'_>,
+    entries: Vec<T>,
+    table_of: impl Fn(&T) -> &String,
+) -> Result<Option<T>, CommandError> {
+    if entries.is_empty() {
+        return Ok(None);
+    }
+    let sink = api.get(&path(names.sink, "/config")).await?;
+    let narrowing = Narrowing::load(api, names.source, &sink).await?;
+    Ok(entries.into_iter().find(|entry| narrowing.selects(table_of(entry))))
+}
+
+/// Fails if the source connector reports a selected table as stale, or reports that its last
+/// snapshot failed.
+async fn no_stale_table(api: &dyn Server, names: Connectors<'_>) -> Result<(), CommandError> {
+    let source = names.source;
     let status = api.get(&path(source, "/status")).await?;
-    if let Some(table) = items(&status["tasks"][0]["highwater"]["stale_tables"]).first() {
-        return Err(stale(source, &decode(table)?));
+    let tables = items(&status["tasks"][0]["highwater"]["stale_tables"]).iter().map(decode);
+    let tables = tables.collect::<Result<Vec<StaleTable>, _>>()?;
+    if let Some(table) = first_selected(api, names, tables, |it| &it.table).await? {
+        return Err(stale(source, &table));
     }
     let report: SnapshotProgress = fetch(api, &own_path(source, "/snapshots")).await?;
-    let is_bad = |entry: &&TableSnapshot| {
-        matches!(entry.state, SnapshotState::Failed | SnapshotState::Stale)
-    };
-    match report.tables.iter().find(is_bad) {
+    let is_bad =
+        |entry: &TableSnapshot| matches!(entry.state, SnapshotState::Failed | SnapshotState::Stale);
+    let bad: Vec<_> = report.tables.into_iter().filter(is_bad).collect();
+    match first_selected(api, names, bad, |it| &it.table).await? {
         Some(entry) => Err(incomplete(source, &entry.table, &entry.state, &or_dash(&entry.reason))),
         None => Ok(()),
     }
