@@ -21,6 +21,7 @@ class NarrowedLake(LakeTest):
         self.assertIn(b'"id"', metadata)
         self.assertNotIn(b'"pan"', metadata)
 
-        self.assertIn("newly selected", self.replicate("--sink-set=table.include.list=", "--sink-set=column.exclude.list="))
+        printed = self.replicate("--sink-set=table.include.list=", "--sink-set=column.exclude.list=")
+        self.assertIn("newly selected", printed)
         self.assertIn("All tables are equal", self.verify())
         self.assertTrue(self.table("staff").exists())

@@ -56,7 +56,8 @@ class NarrowedCopy(ReplicateTest):
         self.assertIn("part of the key", self.catch_up(lists("", "public.users.id"), 3))
         printed = self.start("public.users,public.orders", "public.users.card", "--schema full")
         self.assertNotIn("warning", printed.lower())
-        self.assertEqual(self.target.run("SELECT indexname FROM pg_indexes WHERE indexname ~ 'by_'").split(), ["by_name"])
+        indexes = self.target.run("SELECT indexname FROM pg_indexes WHERE indexname ~ 'by_'")
+        self.assertEqual(indexes.split(), ["by_name"])
 
         self.source.run("ALTER TABLE users RENAME card TO pan; INSERT INTO users VALUES (2, 'Bo', 'CARD-2')")
         self.catch_up()
@@ -87,6 +88,32 @@ class NarrowedCopy(ReplicateTest):
             self.assertEqual(self.target.run("SELECT id FROM orders").split(), ["1"])
             self.assertIn("All tables are equal", self.paste("Verify", printed))
             wait_until("the warning ends", lambda: self.fact("rows_written") and not self.fact("warnings"))
+
+    def test_partitions_dead_letters_and_a_later_exclusion(self):
+        self.begin()
+        self.source.run("""CREATE TABLE pay (id int PRIMARY KEY, note text NOT NULL, pin text) PARTITION BY RANGE (id);
+            CREATE TABLE pay_1 PARTITION OF pay FOR VALUES FROM (0) TO (10);
+            INSERT INTO pay VALUES (1, 'a', 'PIN-1')""")
+        letters = f"--sink-set errors.tolerance=all --sink-set errors.deadletterqueue.topic.name={self.sink}-letters"
+        printed = self.start("public.pay", "public.pay.pin", letters)
+        self.source.run("""ALTER TABLE pay RENAME TO paid; CREATE TABLE pay_2 PARTITION OF paid DEFAULT;
+            INSERT INTO paid VALUES (11, 'b', 'PIN-2')""")
+        self.catch_up()
+        self.assertEqual(self.columns(), ["paid.id", "paid.note"])
+        self.catch_up(lists("public.pay", "public.pay.pin,public.paid.note"))
+        for key in 12, 13:
+            self.source.run(f"INSERT INTO paid VALUES ({key}, 'c', 'PIN-3')")
+            self.assertNotIn("warning", self.catch_up().lower())
+        self.assertEqual(self.target.run("SELECT id FROM paid WHERE note IS NULL ORDER BY id").split(), ["12", "13"])
+        self.assertIn("All tables are equal", self.paste("Verify", printed))
+
+        self.target.run("ALTER TABLE paid ADD CHECK (id <> 777)")
+        self.source.run("INSERT INTO paid VALUES (777, 'd', 'PIN-4')")
+        path = f"/highwater/v1/connectors/{self.sink}/dead-letters"
+        wait_until("the row is rejected", lambda: self.server.rest("GET", path)["dead_letters"])
+        letter = self.shell(f"highwater topic read {self.sink}-letters")
+        self.assertIn("777", letter)
+        self.assertNotIn("PIN-", letter)
 
     def test_the_stored_comparison_and_the_cutover_name_what_is_left_out(self):
         self.begin()

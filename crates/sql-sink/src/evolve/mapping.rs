@@ -187,6 +187,14 @@ impl Mapping {
         })
     }
 
+    /// Returns the names of the target columns that change records no longer contain.
+    pub(crate) fn withheld_columns(&self) -> Vec<String> {
+        let is_withheld = |column: &&MappedColumn| {
+            column.holds.as_ref().is_some_and(|source| source.state == ColumnState::Withheld)
+        };
+        self.columns.iter().filter(is_withheld).map(|column| column.name.clone()).collect()
+    }
+
     /// Returns true if any source column has a different name or type in this mapping than in the
     /// `earlier` mapping.
     pub(crate) fn contradicts(&self, earlier: &Self) -> bool {

@@ -128,12 +128,14 @@ pub(super) async fn reconcile(
                 outcome.is_partial = true;
                 continue;
             }
-            subjects.push(Subject {
-                managed,
-                source: own,
-                actual,
-                wanted: translator.wanted(own, actual),
-            });
+            let mut wanted = translator.wanted(own, actual);
+            // New rows have no value for a column that was excluded after the table's creation.
+            for column in wanted.table.columns.iter_mut().filter(|it| it.generated.is_empty()) {
+                column.is_nullable |= managed.withheld.contains(&column.name)
+                    && column.default.is_empty()
+                    && column.identity.is_empty();
+            }
+            subjects.push(Subject { managed, source: own, actual, wanted });
         }
         if step == Step::Loosen {
             let needed = translator

@@ -38,6 +38,8 @@ pub(super) struct Managed {
     /// The names of the columns that appear in the table's change records. Empty until the first
     /// record arrives.
     pub(super) delivered: Vec<String>,
+    /// The names of the columns that the records had, and no longer have.
+    pub(super) withheld: Vec<String>,
     pub(super) created: Created,
 }
 
@@ -101,6 +103,7 @@ impl Store<'_> {
                 source: source_table(origin),
                 name: mapping.table.clone(),
                 delivered,
+                withheld: mapping.withheld_columns(),
                 created,
             });
         }
@@ -110,7 +113,13 @@ impl Store<'_> {
                 continue;
             };
             let (source, name) = (created.source.clone(), created.target.clone());
-            managed.push(Managed { source, name, delivered: Vec::new(), created });
+            managed.push(Managed {
+                source,
+                name,
+                delivered: Vec::new(),
+                withheld: Vec::new(),
+                created,
+            });
         }
         Ok(managed)
     }
