@@ -37,6 +37,7 @@ mod partitions;
 mod read;
 mod report;
 mod scan;
+mod source_queries;
 mod streamed_target;
 mod suspect;
 
@@ -50,6 +51,7 @@ pub use objects::{
 };
 pub use report::{Difference, DifferenceKind, TableReport};
 pub use scan::{CopyOptions, Options, compare, compare_copy, compare_streamed};
+pub use source_queries::{ListedColumn, file_number, lsn_halves};
 pub use streamed_target::{StreamedColumn, StreamedTarget};
 
 // Former names.

@@ -9,25 +9,11 @@ use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::operator::Operator;
 use highwater_control::selection::{name_filter, selected};
-use highwater_verify::{Engine, Listed, TableName};
+use highwater_verify::{Engine, Listed, ListedColumn, TableName};
 use serde_json::Value;
 
 const MAX_TABLES: usize = 1_000;
 const MAX_COLUMNS: usize = 20_000;
-
-const POSTGRES_COLUMNS: &str = "\
-    SELECT nspname, relname, attname, format_type(atttypid, atttypmod),
-        EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
-            AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]))::int
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE attnum > 0 AND NOT attisdropped AND c.oid IN (
-        SELECT t.oid FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
-        WHERE (s.nspname::text, t.relname::text) IN (VALUES {tables}))
-    ORDER BY attnum";
-
-const MYSQL_COLUMNS: &str = "\
-    SELECT table_schema, table_name, column_name, data_type, column_key = 'PRI'
-    FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY ordinal_position";
 
 /// The tables that a source offers. A partitioned table stands for its partitions.
 pub(crate) struct Catalog {
@@ -59,24 +45,13 @@ impl Catalog {
         } else if roots.is_empty() {
             return Ok(Some(Self { tables: Vec::new(), listed: roots }));
         }
-        let pair = |Listed { name, .. }: &Listed| {
-            format!("({}, {})", engine.literal(&name.schema), engine.literal(&name.table))
-        };
-        let sql = match engine {
-            Engine::Postgres => POSTGRES_COLUMNS
-                .replace("{tables}", &roots.iter().map(pair).collect::<Vec<_>>().join(", ")),
-            Engine::MySql => MYSQL_COLUMNS.to_owned(),
-        };
-        let rows = database.rows(&format!("{sql} LIMIT {}", MAX_COLUMNS + 1)).await?;
-        if rows.len() > MAX_COLUMNS {
+        let Some(listed) = database.listed_columns(&roots, MAX_COLUMNS).await? else {
             return Ok(None);
-        }
+        };
         let mut columns: BTreeMap<TableName, Vec<OfferedColumn>> = BTreeMap::new();
-        for row in rows.into_iter().flat_map(<[String; 5]>::try_from) {
-            let [schema, table, name, type_name, is_key] = row;
-            let table = TableName { schema, table };
+        for ListedColumn { table, name, type_name, is_key, .. } in listed {
             let argument = column_argument(engine, &table, &name);
-            let column = build!(OfferedColumn { name, argument, type_name, is_key: is_key == "1" });
+            let column = build!(OfferedColumn { name, argument, type_name, is_key });
             columns.entry(table).or_default().push(column);
         }
         let estimates = BTreeMap::from_iter(database.row_estimates().await.unwrap_or_default());

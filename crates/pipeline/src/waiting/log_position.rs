@@ -5,8 +5,8 @@ use highwater_api::snapshots::SnapshotProgress;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::server::{Server, fetch, own_path};
-use highwater_verify::{Database, Engine};
-use serde_json::{Value, json};
+use highwater_verify::{Database, file_number, lsn_halves};
+use serde_json::Value;
 
 use super::catch_up::{POLL_INTERVAL, number, stored_offset, through_outage};
 
@@ -36,20 +36,8 @@ async fn has_snapshot(api: &dyn Server, name: &str) -> Result<bool, CommandError
     Ok(!report.pending_requests.is_empty() || report.tables.iter().any(|it| it.state.is_open()))
 }
 
-/// Returns the end of the source database's log. For PostgreSQL, this is the high and low half of
-/// the LSN. For MySQL, it is the binlog file number and position.
 async fn log_end(source: &mut Database) -> Result<(u64, u64), CommandError> {
-    let end = match source.engine {
-        Engine::Postgres => {
-            let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
-            json!({ "lsn": source.value(sql).await?, "state": "streaming" })
-        }
-        Engine::MySql => {
-            let file = source.rows("SHOW BINARY LOGS").await?.pop().unwrap_or_default();
-            json!({ "file": file.first(), "pos": file.get(1) })
-        }
-    };
-    stored_position(&end).ok_or_else(|| {
+    source.log_end().await?.ok_or_else(|| {
         CommandError::new(
             Exit::Failed,
             "SNAPSHOT_INCOMPLETE",
@@ -63,17 +51,16 @@ fn stored_position(offset: &Value) -> Option<(u64, u64)> {
     match offset["state"].as_str() {
         // With snapshot.mode=initial_only, no change is ever read.
         Some("complete") => Some((u64::MAX, 0)),
-        Some("streaming") => {
-            let (high, low) = offset["lsn"].as_str()?.split_once('/')?;
-            u64::from_str_radix(high, 16).ok().zip(u64::from_str_radix(low, 16).ok())
-        }
+        Some("streaming") => lsn_halves(offset["lsn"].as_str()?),
         _ if offset["first_start"] == true => None,
-        _ => offset["file"].as_str()?.rsplit('.').next()?.parse().ok().zip(number(&offset["pos"])),
+        _ => file_number(offset["file"].as_str()?).zip(number(&offset["pos"])),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
