@@ -7,6 +7,9 @@ use serde::Serialize;
 use crate::text::shell_word;
 use crate::{CONNECTOR_NAME, ConnectorError};
 
+/// The [`Finding::subject`] with which a source reports that a lock kept its checks from finishing.
+pub const SOURCE_BUSY: &str = "(busy source)";
+
 /// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -39,9 +39,8 @@ mod error;
 mod finding;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
-mod generation;
+mod header;
 mod hold;
-mod hw;
 mod identity;
 mod json;
 mod json_scanner;
@@ -54,9 +53,7 @@ pub mod remedy;
 mod sink;
 mod source;
 mod stale;
-mod states;
 mod table;
-mod tail;
 mod translation;
 mod url;
 mod value_format;
@@ -64,8 +61,11 @@ mod value_format;
 pub use allowed_paths::{AllowedPaths, identity};
 pub use dialect::Dialect;
 pub use error::{BY_ITSELF, CONNECTOR_NAME, ConnectorError, ErrorKind, Retry};
-pub use finding::{Finding, Severity};
-pub use generation::{GENERATION_HEADER, Generation, GenerationMark};
+pub use finding::{Finding, SOURCE_BUSY, Severity};
+pub use header::generation::{GENERATION_HEADER, Generation, GenerationMark};
+pub use header::hw::{HW_HEADER, Hw, HwError, RecordId};
+pub use header::states::{ColumnStates, STATES_HEADER};
+pub use header::tail::{TAIL_HEADER, Tail, TailEntry};
 pub use highwater_config::{
     Config, ConfigDef, ConfigKey, Importance, KeyType, Problem, files, is_connection_string, keys,
     mask_connection_string, mask_url_passwords, nearest, patterns, url_passwords,
@@ -76,7 +76,6 @@ pub use highwater_data::{
 };
 pub use highwater_protocol::TopicPartition;
 pub use hold::{Claim, Fact, Hold, SourceObject};
-pub use hw::{HW_HEADER, Hw, HwError, RecordId};
 pub use identity::{
     Bounds, Cascade, CascadeColumn, HiddenColumn, KeyAction, Limit, NO_CASCADE_HEADER, Parent,
     QualifiedColumn, TableIdentity,
@@ -104,12 +103,10 @@ pub use source::{
     Routing, SideTopic, SkippedRow, SourceConnector, SourceTask, Start, TaskStore, Topics, Writers,
 };
 pub use stale::StaleTable;
-pub use states::{ColumnStates, STATES_HEADER};
 pub use table::{
     Column, TableDescription, TableKey, contained_name, name_part, name_parts, qualified_name,
     schema_topic,
 };
-pub use tail::{TAIL_HEADER, Tail, TailEntry};
 pub use translation::{PropertyOutcome, Translated, Translation};
 pub use url::{FindingCause, SourceKind, UrlForm, UrlSettings, name_pattern, wildcard_pattern};
 pub use value_format::ValueFormat;

@@ -3,6 +3,7 @@
 use std::io::{Error, ErrorKind as Io};
 use std::path::Path;
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
 
 /// Converts an I/O error on a file. Permission errors and unsuitable paths stop the task, and other
@@ -16,8 +17,10 @@ pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
     match error.kind() {
         Io::PermissionDenied => lasting(
             "FILE_NOT_ALLOWED",
-            "add a parent directory of the file to worker.allowed_paths, or give the server's user permission \
-             to open the file, then restart the connector",
+            &format!(
+                "add a parent directory of the file to worker.allowed_paths, or give the server's user permission \
+                 to open the file, then {RESTART_CONNECTOR}"
+            ),
         ),
         Io::InvalidInput | Io::IsADirectory => {
             lasting("FILE_UNFIT", "specify a regular file in the connector's configuration")
@@ -67,7 +70,7 @@ pub(crate) fn too_long(path: &Path, position: u64, key: &str, limit: usize) -> C
             path.display()
         ),
         format!(
-            "raise {key} in the connector's configuration, or correct the file, then restart the connector"
+            "raise {key} in the connector's configuration, or correct the file, then {RESTART_CONNECTOR}"
         ),
     )
 }
@@ -81,7 +84,9 @@ pub(crate) fn not_text(path: &Path, position: u64) -> ConnectorError {
             "the line that begins at byte {position} of {} is not valid UTF-8, and may be Windows-1252 or Latin-1",
             path.display()
         ),
-        "correct the file, or skip the line by changing the connector's offset, then restart the connector",
+        format!(
+            "correct the file, or skip the line by changing the connector's offset, then {RESTART_CONNECTOR}"
+        ),
     )
 }
 
@@ -94,7 +99,7 @@ pub(crate) fn other_encoding(path: &Path, encoding: &str) -> ConnectorError {
             "{} is encoded as {encoding}, and the file source reads only UTF-8",
             path.display()
         ),
-        format!("convert the file with iconv -f {encoding} -t UTF-8, then restart the connector"),
+        format!("convert the file with iconv -f {encoding} -t UTF-8, then {RESTART_CONNECTOR}"),
     )
 }
 
@@ -114,8 +119,10 @@ pub(crate) fn removed(path: &Path) -> ConnectorError {
         "FILE_REMOVED",
         ErrorKind::Source,
         format!("{} was deleted while the connector was writing to it", path.display()),
-        "restart the connector: it recreates the file and rewrites the records that were not yet synced; \
-         records that were already synced were lost with the file",
+        format!(
+            "{RESTART_CONNECTOR}: it recreates the file and rewrites the records that were not yet synced; \
+             records that were already synced were lost with the file"
+        ),
     )
 }
 
@@ -126,8 +133,10 @@ pub(crate) fn not_durable(path: &Path, error: &Error) -> ConnectorError {
         "FILE_NOT_DURABLE",
         ErrorKind::Source,
         format!("could not sync {} to disk: {error}", path.display()),
-        "check that the disk is healthy and has free space, then restart the connector: it rewrites the \
-         records that were not synced",
+        format!(
+            "check that the disk is healthy and has free space, then {RESTART_CONNECTOR}: it rewrites the \
+             records that were not synced"
+        ),
     )
 }
 
@@ -137,6 +146,6 @@ pub(crate) fn not_a_line(place: &str, why: &str) -> ConnectorError {
         "FILE_RECORD_UNREADABLE",
         ErrorKind::Data,
         format!("the value of record {place} cannot be written as a line: {why}"),
-        "set a value.converter that can read the topic, then restart the connector",
+        format!("set a value.converter that can read the topic, then {RESTART_CONNECTOR}"),
     )
 }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
+use highwater_connector::remedy::alternatives;
 use highwater_control::error::CommandError;
 use serde_json::Value;
 
@@ -134,7 +135,7 @@ pub(crate) fn table(headings: &[&str], rows: &[Vec<String>], empty: &str) -> Str
 /// the user can copy a suggested command.
 pub(crate) fn remedy_lines(remedy: &str) -> impl Iterator<Item = (&'static str, String)> {
     let labels = std::iter::once("do").chain(std::iter::repeat("or"));
-    labels.zip(remedy.split("; or, ").map(str::to_owned))
+    labels.zip(alternatives(remedy).map(str::to_owned))
 }
 
 /// Prints the error on standard error and returns its exit code.

@@ -2,7 +2,7 @@
 //! include a response body.
 
 use highwater_cdc::decode::key_columns;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, LogRecord, Problem};
 use highwater_net::http::StatusCode;
@@ -39,7 +39,7 @@ pub(crate) fn refused(origin: &str, status: StatusCode) -> ConnectorError {
         _ => format!("correct {URL}"),
     };
     let remedy = format!(
-        "{fix}; or fix the receiver and restart the connector; or add {} to {RETRIED}",
+        "{fix}; or fix the receiver and {RESTART_CONNECTOR}; or add {} to {RETRIED}",
         status.as_u16()
     );
     stopped(format!("{origin} answered {}", status_text(status)), remedy)
@@ -56,7 +56,7 @@ pub(crate) fn rejects_all(origin: &str, status: StatusCode, count: u64) -> Conne
         status_text(status)
     );
     let remedy = format!(
-        "correct {SECRETS} or http.headers.*; or fix the receiver and restart the connector; or \
+        "correct {SECRETS} or http.headers.*; or fix the receiver and {RESTART_CONNECTOR}; or \
          keep skipping records: {patch}",
         patch = Action::set(MAX_REJECTIONS, "-1")
     );
@@ -82,7 +82,7 @@ fn describe(record: &LogRecord) -> String {
 pub(crate) fn bad_record(record: &LogRecord, why: &str) -> ConnectorError {
     let what = format!("{} {why}", describe(record));
     let remedy = format!(
-        "make the receiver accept the record and restart the connector; or move such records to a \
+        "make the receiver accept the record and {RESTART_CONNECTOR}; or move such records to a \
          dead-letter topic: {patch}",
         patch = Action::set_all(&[
             ("errors.tolerance", "all"),

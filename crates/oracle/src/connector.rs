@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{
     Claim, Config, ConfigDef, ConnectorError, ErrorKind, ExactlyOnce, Finding, MovePlan,
     MoveTarget, OffsetChange, OffsetDecision, OperatorAction, Outcome, Problem, RecordForm,
@@ -277,7 +278,7 @@ fn checked(config: &Config) -> Result<Settings, ConnectorError> {
     Settings::new(config).map_err(|problems| {
         let what: Vec<_> =
             problems.iter().map(|problem| format!("{} {}", problem.key, problem.message)).collect();
-        let remedy = "correct the configuration and restart the connector";
+        let remedy = format!("correct the configuration and {RESTART_CONNECTOR}");
         ConnectorError::stop(CONFIG, ErrorKind::Configuration, what.join("; "), remedy)
     })
 }

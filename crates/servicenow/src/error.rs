@@ -1,5 +1,6 @@
 //! Errors that stop a task, either temporarily or until an operator intervenes.
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{ConnectorError, ErrorKind, Problem, Retry};
 
 use crate::answer::Refusal;
@@ -84,8 +85,8 @@ impl Error {
         }
     }
 
-    fn remedy(&self) -> &'static str {
-        match self {
+    fn remedy(&self) -> String {
+        let remedy = match self {
             Self::Configuration(_) => "correct the configuration",
             Self::Unavailable(_) => highwater_connector::BY_ITSELF,
             Self::Login(_) => "correct snow.auth.* or snow.oauth.*, or unlock the user",
@@ -123,16 +124,21 @@ impl Error {
                  this record counts as written"
             }
             Self::Rejected(_) => {
-                "fix the cause and restart the connector, or set behavior.on.api.errors=log and \
-                 reporter.error.topic"
+                return format!(
+                    "fix the cause and {RESTART_CONNECTOR}, or set behavior.on.api.errors=log and \
+                     reporter.error.topic"
+                );
             }
             Self::Ambiguous(_) => {
-                "check whether the row exists. If it does not, restart the connector, which sends the \
-                 record again"
+                return format!(
+                    "check whether the row exists. If it does not, {RESTART_CONNECTOR}, which sends the \
+                     record again"
+                );
             }
-            Self::Deletes(cause) => cause.remedy(),
+            Self::Deletes(cause) => return cause.remedy(),
             Self::Panicked => "report this as a bug",
-        }
+        };
+        remedy.to_owned()
     }
 
     /// Converts the error into a `ConnectorError`. `side` tells whether a source or a sink failed,

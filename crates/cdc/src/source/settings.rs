@@ -1,6 +1,6 @@
 //! The settings that mean the same in every database source.
 
-use highwater_connector::remedy::{Action, OffsetEdit, insert_before};
+use highwater_connector::remedy::{Action, OffsetEdit, RESTART_CONNECTOR, insert_before};
 use highwater_connector::{
     CONNECTOR_NAME, Config, ConnectorError, ErrorKind, Problem, RecordPath, patterns,
 };
@@ -30,7 +30,7 @@ pub struct Dialect {
 impl Dialect {
     /// Returns the error for an invalid configuration.
     pub fn wrong_config(&self, what: impl Into<String>) -> ConnectorError {
-        let remedy = "fix the configuration and restart the connector";
+        let remedy = format!("fix the configuration and {RESTART_CONNECTOR}");
         ConnectorError::stop(self.config_code, ErrorKind::Configuration, what, remedy)
     }
 

@@ -154,7 +154,7 @@ impl Display for Action {
             Self::Unset(key) => write_each(f, " --unset ", [key]),
             Self::Delete { drops_slot: true } => f.write_str(" --drop-slot"),
             Self::Skip { row, reason } => {
-                write!(f, " --row {} --reason {}", row_data(shell_word(row)), shell_word(reason))
+                write!(f, " --row {} --reason {}", row_data(shell_word(row)), word(reason))
             }
             Self::Snapshot(tables) => write_each(f, " ", tables),
             Self::Move(edit) => edit.write_arguments(f),
@@ -170,5 +170,14 @@ pub(super) fn write_each(
     prefix: &str,
     values: impl IntoIterator<Item = impl Display>,
 ) -> fmt::Result {
-    values.into_iter().try_for_each(|value| write!(f, "{prefix}{}", shell_word(&value.to_string())))
+    values.into_iter().try_for_each(|value| write!(f, "{prefix}{}", word(&value.to_string())))
+}
+
+/// Returns `value` as one shell word. Without quotes, a final punctuation mark would be read as a
+/// part of the sentence around the command.
+fn word(value: &str) -> String {
+    match shell_word(value) {
+        plain if plain.ends_with([',', '.', ':']) => format!("'{plain}'"),
+        word => word,
+    }
 }

@@ -3,6 +3,7 @@
 //! A remedy travels as text: in [`ConnectorError::remedy`](crate::ConnectorError::remedy), and
 //! between workers in the trace of a status record. An [`Action`] therefore has one encoding, its
 //! command line. `Display` writes it, and [`pieces`] reads it back from among the sentences.
+//! A [`Phrase`] is a part of a sentence that is written and read back in the same way.
 //!
 //! ```
 //! use highwater_connector::remedy::{Action, actions};
@@ -16,7 +17,12 @@
 mod action;
 mod offset_edit;
 mod reader;
+mod steps;
 
 pub use action::{Action, RESTART, RESUME, Setting};
 pub use offset_edit::OffsetEdit;
 pub use reader::{Command, Kind, Piece, actions, insert_before, pieces, verbs};
+pub use steps::{
+    AS_ADMINISTRATOR, NEXT_STEP, Phrase, RESTART_CONNECTOR, RESTART_TASK, Subcommand, TASK_RETRIES,
+    alternatives, before_restart, followed_by, steps, with_restart_command,
+};

@@ -427,6 +427,41 @@ mod tests {
         );
     }
 
+    /// Returns an example of the next variant. A new variant does not compile without its own arm.
+    fn next(action: &Action, value: &str, flags: [bool; 4]) -> Option<Action> {
+        let [drops_slot, allows_skip, resumes, is_dry_run] = flags;
+        let text = || Some(value.to_owned());
+        Some(match action {
+            Action::Restart => Action::Resume,
+            Action::Resume => Action::Stop,
+            Action::Stop => Action::Show,
+            Action::Show => Action::Update,
+            Action::Update => Action::set_all(&[("key", value), ("other", value)]),
+            Action::Patch(_) => Action::Unset(value.to_owned()),
+            Action::Unset(_) => Action::Delete { drops_slot },
+            Action::Delete { .. } => Action::Skip { row: "0f".to_owned(), reason: value.into() },
+            Action::Skip { .. } => Action::Snapshot(vec![format!("s.{value}"), "T".to_owned()]),
+            Action::Snapshot(_) => Action::Move(Box::new(OffsetEdit {
+                partition: vec![Setting::new("p", value)],
+                to: text(),
+                scn: text(),
+                fields: vec![Setting::new("f", value)],
+                removed: vec![value.to_owned(), "g".to_owned()],
+                forgotten: text(),
+                allows_skip,
+                reason: text(),
+                resumes,
+                is_dry_run,
+            })),
+            Action::Move(_) => Action::DeleteOffsets,
+            Action::DeleteOffsets => Action::set_topic(&format!("t{value}"), "key", value),
+            Action::SetTopic { .. } => Action::DeadLetters,
+            Action::DeadLetters => Action::Attempts,
+            Action::Attempts => Action::Doctor,
+            Action::Doctor => return None,
+        })
+    }
+
     proptest! {
         #![proptest_config(highwater_testkit::config(256))]
 
@@ -437,16 +472,12 @@ mod tests {
         }
 
         #[test]
-        fn a_value_is_read_back_and_adds_no_action(
-            value in "(; highwater doctor|--resume|[a'\" $=`\\[]){1,6}",
+        fn every_action_is_read_back_and_its_values_add_none(
+            value in "(; highwater doctor|--resume|[a'\" $=`\\[.,:]){1,6}",
+            flags in any::<[bool; 4]>(),
         ) {
-            let edit = OffsetEdit::default().partition("p", &value).set("f", &value);
-            for action in [
-                Action::set("key", &value),
-                Action::snapshot(format!("s.{value}")),
-                Action::Skip { row: "0f".to_owned(), reason: value.clone() },
-                edit.remove("g").allow_skip().because(&value),
-            ] {
+            let all = std::iter::successors(Some(Action::Restart), |it| next(it, &value, flags));
+            for action in all {
                 let text = format!("{action}, then wait");
                 let Kind::Shell(commands) = pieces(&text).remove(0).kind else { panic!("{text}") };
                 let found: Vec<_> = commands.iter().map(Command::action).collect();

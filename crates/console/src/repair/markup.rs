@@ -1,6 +1,6 @@
 //! The template filters that show a remedy's commands and buttons. No I/O.
 
-use highwater_connector::remedy::{Command, Kind, Piece, pieces};
+use highwater_connector::remedy::{Command, Kind, Piece, alternatives, pieces};
 use minijinja::{Environment, HtmlEscape, Value};
 use serde_json::{Value as Json, json};
 
@@ -22,6 +22,9 @@ pub(crate) fn register(environment: &mut Environment<'_>) {
             json!({ "text": text, "label": label })
         };
         value(&pieces(remedy).into_iter().map(piece).collect::<Json>())
+    });
+    environment.add_filter("alternatives", |remedy: &str| {
+        alternatives(remedy).map(str::to_owned).collect::<Vec<_>>()
     });
     environment.add_filter("actions", |remedy: &str, code: &str, connector: &str| {
         let actions = offers::of_remedy(connector, code, remedy);

@@ -1,5 +1,8 @@
 //! Turns the findings about a connector that does not exist yet into an error. No I/O.
 
+use highwater_connector::remedy::{
+    AS_ADMINISTRATOR, NEXT_STEP, RESTART_TASK, Subcommand, TASK_RETRIES, steps,
+};
 use serde_json::Value;
 
 use crate::error::{CommandError, Exit};
@@ -61,20 +64,34 @@ pub fn before_start(finding: &Value) -> Value {
 /// Returns a finding's remedy without its SQL, and without the steps that need a connector.
 fn remedy_before_start(finding: &Value) -> String {
     let remedy = plain(&finding["do"]);
-    let steps = remedy.split("; ").filter(|step| !step.contains("highwater connector"));
+    let needs_connector = |step: &str| {
+        Subcommand::Connector.is_in(step) || TASK_RETRIES.is_in(step) || RESTART_TASK.is_in(step)
+    };
+    let possible: Vec<&str> = steps(&remedy).filter(|step| !needs_connector(step)).collect();
     // The SQL is shown separately.
     let is_sql = |step: &&str| {
-        finding["sql"]
-            .as_str()
-            .is_some_and(|sql| sql.contains(step.trim_start_matches("as an administrator: ")))
+        finding["sql"].as_str().is_some_and(|sql| sql.contains(AS_ADMINISTRATOR.removed_from(step)))
     };
-    let steps: Vec<&str> = steps.filter(|step| !step.contains("the task")).collect();
-    if steps.iter().all(is_sql) { String::new() } else { steps.join("; ") }
+    if possible.iter().all(is_sql) { String::new() } else { possible.join(NEXT_STEP) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_remedy_loses_its_sql_and_the_steps_that_need_a_connector() {
+        let restart = highwater_connector::remedy::RESTART;
+        for (remedy, expected) in [
+            (format!("check the port; {TASK_RETRIES}"), "check the port"),
+            (format!("free space; then {RESTART_TASK}"), "free space"),
+            (format!("{AS_ADMINISTRATOR} GRANT A; GRANT B; then {restart}"), ""),
+            ("GRANT A; edit the file".to_owned(), "GRANT A; edit the file"),
+        ] {
+            let finding = serde_json::json!({ "do": remedy, "sql": "GRANT A;\nGRANT B;" });
+            assert_eq!(before_start(&finding)["do"], expected);
+        }
+    }
 
     #[test]
     fn unmet_prerequisites_have_the_role_and_the_keys_of_their_errors() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use highwater_connector::remedy::RESTART;
+use highwater_connector::remedy::{Subcommand, before_restart, followed_by};
 
 use crate::error::{CommandError, Exit};
 use crate::text::{items, plain};
@@ -77,12 +77,9 @@ pub fn failure(name: &str, status: &Value, retry: impl std::fmt::Display) -> Opt
         }
         remedy => {
             // A restart alone does not apply a corrected file, so the command's own advice replaces it.
-            let restart = RESTART.of(name);
-            let fix = remedy
-                .trim_end_matches(&format!("; then {restart}"))
-                .trim_end_matches(&format!(", then restart the connector ({restart})"));
-            let has_command = fix.contains("highwater connector");
-            ("failed", if has_command { remedy.clone() } else { format!("{fix}; then {retry}") })
+            let fix = before_restart(&remedy, name);
+            let has_command = Subcommand::Connector.is_in(fix);
+            ("failed", if has_command { remedy.clone() } else { followed_by(fix, retry) })
         }
     };
     let what = format!("connector {name} {state}: {}", part("what"));

@@ -1,5 +1,6 @@
 //! The errors of connecting to PostgreSQL.
 
+use highwater_connector::remedy::TASK_RETRIES;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 /// The stable codes of PostgreSQL connection errors.
@@ -23,9 +24,10 @@ pub mod code {
 /// Returns the error for a server that is unreachable or a connection that broke.
 pub fn connection(what: impl Into<String>) -> ConnectorError {
     ConnectorError {
-        remedy: "check that PostgreSQL accepts connections at database.hostname and database.port (pg_isready \
-             -h HOST -p PORT); the task retries automatically"
-            .to_owned(),
+        remedy: format!(
+            "check that PostgreSQL accepts connections at database.hostname and database.port (pg_isready \
+             -h HOST -p PORT); {TASK_RETRIES}"
+        ),
         ..ConnectorError::again(code::CONNECTION, ErrorKind::Source, what)
     }
 }

@@ -12,7 +12,7 @@ mod unlogged;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_connector::remedy::RESTART;
+use highwater_connector::remedy::{AS_ADMINISTRATOR, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity, SourceOffset};
 use highwater_database::Engine;
 use highwater_database::mysql::Connection;
@@ -132,7 +132,7 @@ pub(crate) async fn denied(
             )
         })
         .collect();
-    let remedy = format!("as an administrator: {}", statements.join("; "));
+    let remedy = format!("{AS_ADMINISTRATOR} {}", statements.join("; "));
     Ok(ConnectorError::stop(code::PRIVILEGE, ErrorKind::Source, what, remedy).fixed_by(statements))
 }
 

@@ -1,7 +1,7 @@
 //! Checks the server variables that change capture depends on. The suggested fix for a wrong value
 //! depends on how the server is hosted.
 
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{AS_ADMINISTRATOR, Action};
 use highwater_connector::{ConnectorError, ErrorKind, Finding, Severity};
 use highwater_database::mysql::{Connection, Flavor};
 
@@ -80,7 +80,7 @@ impl Facts {
             }
         };
         let statement = format!("SET {scope} {name} = {value}");
-        (format!("as an administrator: {statement}{lasting}"), Some(statement))
+        (format!("{AS_ADMINISTRATOR} {statement}{lasting}"), Some(statement))
     }
 }
 
@@ -203,7 +203,7 @@ fn advise(facts: &Facts, Report { variables, findings, .. }: &mut Report) {
         };
         let statement = "CALL mysql.rds_set_configuration('binlog retention hours', 168)";
         let finding =
-            warning(code::SETTING, what, purges, format!("as an administrator: {statement}"));
+            warning(code::SETTING, what, purges, format!("{AS_ADMINISTRATOR} {statement}"));
         findings.push(Finding { sql: Some(format!("{statement};").into()), ..finding });
     }
     if !matches!(variables.get("gtid_mode"), "" | "ON") {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use highwater_cdc::settings::ChangeHandling;
+use highwater_connector::remedy::RESTART_CONNECTOR;
 
 use super::known::{Drift, UNLOGGED};
 use super::listing::{APPEARED, described_table};
@@ -28,7 +29,7 @@ use crate::source::Context;
 const RECHECK_PAUSE: Duration = Duration::from_secs(2);
 
 /// The reason reported for rows whose size is unknown because of MariaDB's old temporal format.
-pub(super) const OLD_FORMAT: &str = "it has a column in the old temporal format, and was altered or dropped before the column's precision was read";
+const OLD_FORMAT: &str = "it has a column in the old temporal format, and was altered or dropped before the column's precision was read";
 
 /// The information needed to deliver a captured table's row events, derived from one table map
 /// event.
@@ -223,7 +224,7 @@ impl Tracker {
             Some(DictionaryLookup::Denied | DictionaryLookup::Missing) => {
                 let text = format!(
                     "{name} is not in the dictionary for this user, so no snapshot has its earlier rows; \
-                     grant SELECT on it and restart the connector"
+                     grant SELECT on it and {RESTART_CONNECTOR}"
                 );
                 cx.warnings.raise(code::PRIVILEGE, name, text);
             }
@@ -262,6 +263,10 @@ impl Tracker {
                 cx.shared().change_handling.unwrap_or(ChangeHandling::Fail),
             ),
         };
+        let prevention = Some(match obstacle {
+            Obstacle::OldFormat => "rebuild old tables with ALTER TABLE … FORCE",
+            Obstacle::LaterChange | Obstacle::Mismatch => "set binlog_row_metadata to FULL",
+        });
         let mut what =
             format!("rows of {name} at {} cannot be decoded, because {reason}", open.start);
         what.extend(
@@ -280,7 +285,7 @@ impl Tracker {
             open,
             event,
             name,
-            Stale { code: code::LAYOUT, reason: reason.to_owned(), what, handling },
+            Stale { code: code::LAYOUT, reason: reason.to_owned(), what, handling, prevention },
         )
     }
 }

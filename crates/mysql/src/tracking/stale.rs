@@ -11,8 +11,6 @@ use highwater_cdc::source::{Ending, NoRow};
 use highwater_connector::remedy::Action;
 use highwater_connector::{ConnectorError, ErrorKind};
 
-use super::maps::OLD_FORMAT;
-use super::writes::SESSION_FORMAT;
 use super::{Cursor, Job, Reach, Tracker, restart};
 use crate::binlog::event::Event;
 use crate::error::{Result, code};
@@ -40,6 +38,8 @@ pub(super) struct Stale {
     /// The full text of the warning or error, including the table's name.
     pub(super) what: String,
     pub(super) handling: ChangeHandling,
+    /// The step that keeps the same from happening again, if there is one.
+    pub(super) prevention: Option<&'static str>,
 }
 
 impl Stale {
@@ -56,6 +56,7 @@ impl Stale {
             reason: reason.to_owned(),
             what: format!("table {name} changed without row events at {place}: {reason}"),
             handling: cx.shared().handling(ChangeHandling::Warn),
+            prevention: None,
         }
     }
 
@@ -67,21 +68,9 @@ impl Stale {
     }
 
     fn into_error(self) -> ConnectorError {
-        let prevention = match self.code {
-            code::LAYOUT if self.reason == OLD_FORMAT => {
-                "; to prevent this, rebuild old tables with ALTER TABLE … FORCE"
-            }
-            code::LAYOUT => "; to prevent this, set binlog_row_metadata to FULL",
-            code::STATEMENT_LOGGED if self.reason == SESSION_FORMAT => {
-                "; to prevent this, have every session use binlog_format=ROW"
-            }
-            code::STATEMENT_LOGGED => {
-                "; to prevent this, exclude the table or version it by timestamps"
-            }
-            _ => "",
-        };
         let command = Action::set("table.change.handling.mode", "snapshot");
-        let remedy = format!("to read such tables again: {command}{prevention}");
+        let mut remedy = format!("to read such tables again: {command}");
+        remedy.extend(self.prevention.map(|step| format!("; to prevent this, {step}")));
         ConnectorError::stop(self.code, ErrorKind::Data, self.what, remedy)
     }
 }

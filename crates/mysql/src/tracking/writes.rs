@@ -19,8 +19,7 @@ const MAX_TEMPORARY: usize = 10_000;
 
 /// The reason shown to the operator when a write was logged as an SQL statement because of the
 /// session's `binlog_format`.
-pub(super) const SESSION_FORMAT: &str =
-    "a session with binlog_format=STATEMENT or MIXED wrote to it";
+const SESSION_FORMAT: &str = "a session with binlog_format=STATEMENT or MIXED wrote to it";
 
 const VERSIONING: &str =
     "MariaDB logs a write as a statement if a table has transaction-precise system versioning";
@@ -55,14 +54,17 @@ impl Tracker {
         }
         let mut tables = names.iter().filter_map(|name| cx.state.tables().get(name)?.definition());
         let is_versioned = tables.any(Definition::is_versioned_by_transaction);
-        let reason = if is_versioned { VERSIONING } else { SESSION_FORMAT };
+        let (reason, prevention) = match is_versioned {
+            true => (VERSIONING, Some("exclude the table or version it by timestamps")),
+            false => (SESSION_FORMAT, Some("have every session use binlog_format=ROW")),
+        };
         let handling = cx.shared().change_handling.unwrap_or(ChangeHandling::Fail);
         for name in &names {
             let what = format!(
                 "the changes of table {name} at {} are not in the binary log: {reason}",
                 open.start
             );
-            let stale = Stale { code, reason: reason.to_owned(), what, handling };
+            let stale = Stale { code, reason: reason.to_owned(), what, handling, prevention };
             self.leave_out(cx, open, event, name, stale)?;
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_cdc::debezium::side;
 use highwater_cdc::{Op, Origin};
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{Position, RecordKind, SchemaAndValue, SourceRecord, Value};
 
 use super::error;
@@ -141,7 +142,7 @@ impl Emission {
                  number differs: {} were read before the mismatch was detected",
                 commit.scn, self.index
             ),
-            "restart the connector to read the transaction's redo again",
+            format!("{RESTART_CONNECTOR} to read the transaction's redo again"),
         )
     }
 }

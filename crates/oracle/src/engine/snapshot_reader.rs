@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::snapshot::{Pending, Progress, Retry, SnapshotEngine, SnapshotMode};
+use highwater_connector::remedy::RESTART_TASK;
 
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
@@ -318,7 +319,9 @@ fn given_up(table: &TableName, rows: usize, error: &SessionError) -> OracleError
         ErrorClass::SnapshotTooOld => OracleError::new(
             Code::SnapshotTooOld,
             format!("undo expired before {rows} rows could be read: {error}"),
-            "raise UNDO_RETENTION, then restart the task; the snapshot resumes where it stopped",
+            format!(
+                "raise UNDO_RETENTION, then {RESTART_TASK}; the snapshot resumes where it stopped"
+            ),
         ),
         _ => crate::mining::ora::stop(error),
     };

@@ -1,5 +1,6 @@
 //! Errors that prevent mining.
 
+use highwater_connector::remedy::TASK_RETRIES;
 use thiserror::Error;
 
 use crate::session::{ErrorClass, RedoLog, SessionError};
@@ -44,8 +45,9 @@ impl From<MiningError> for OracleError {
             MiningError::Session(error) => Self::new(
                 Code::TransientDatabase,
                 format!("cannot query the database: {error}"),
-                "check that the database and its listener are running and reachable; the task retries \
-                 automatically",
+                format!(
+                    "check that the database and its listener are running and reachable; {TASK_RETRIES}"
+                ),
             ),
         }
     }

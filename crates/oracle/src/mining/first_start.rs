@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
+
 use crate::session::{OpenTransaction, Session};
 use crate::{Code, Cursor, Marks, OracleError, Scn};
 
@@ -105,12 +107,16 @@ fn gone(start: &FirstStart, open: &[OpenTransaction], error: &OracleError) -> Or
                 "transaction {} has been open since SCN {from}, and the redo from that SCN",
                 open.key
             ),
-            "restore the logs or wait for that transaction to end, then restart the connector",
+            format!(
+                "restore the logs or wait for that transaction to end, then {RESTART_CONNECTOR}"
+            ),
         ),
         None => (
             format!("the redo from the start SCN {from}"),
-            "restore the logs and restart the connector, or start over with cdc.start.scn=0 and \
-             cdc.snapshot.mode=initial",
+            format!(
+                "restore the logs and {RESTART_CONNECTOR}, or start over with cdc.start.scn=0 and \
+                 cdc.snapshot.mode=initial"
+            ),
         ),
     };
     OracleError::new(

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
+use highwater_connector::remedy::RESTART_TASK;
+
 use crate::model::row::{ObjectId, Operation, RedoRow};
 use crate::session::{
     Dictionary, ErrorClass, Identity, MiningStart, RedoLog, RowQuery, Session, SessionError,
@@ -478,8 +480,8 @@ impl Miner {
         Err(OracleError::new(
             Code::MiningStepRetry,
             format!("the mining step at SCN {scn} failed {} times in a row: {reason}", self.retries),
-            "check whether the archiver is stuck and whether online logs are overwritten before they are \
-             archived; then restart the task",
+            format!("check whether the archiver is stuck and whether online logs are overwritten before they are \
+             archived; then {RESTART_TASK}"),
         )
         .into())
     }

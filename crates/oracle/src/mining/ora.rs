@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::remedy::{RESTART_CONNECTOR, RESTART_TASK};
+
 use crate::error::start_over;
 use crate::session::{ErrorClass, SessionError};
 use crate::{Code, OracleError};
@@ -115,7 +117,7 @@ pub fn stop(error: &SessionError) -> OracleError {
         ErrorClass::LogPurged => OracleError::new(
             Code::LogPurged,
             format!("cannot read a redo log that is listed in the catalog: {said}"),
-            format!("restore the log and restart the connector; or {}", start_over()),
+            format!("restore the log and {RESTART_CONNECTOR}; or {}", start_over()),
         ),
         ErrorClass::Privilege => OracleError::new(
             Code::Privilege,
@@ -131,7 +133,9 @@ pub fn stop(error: &SessionError) -> OracleError {
         ErrorClass::Transient => OracleError::new(
             Code::TransientDatabase,
             format!("the database is unreachable: {said}"),
-            "check that the database and its listener are running and reachable, then restart the task",
+            format!(
+                "check that the database and its listener are running and reachable, then {RESTART_TASK}"
+            ),
         ),
         _ if said.contains("invalid encoded string") => OracleError::new(
             Code::TransientDatabase,

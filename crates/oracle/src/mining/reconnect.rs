@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_connector::remedy::RESTART_TASK;
 use highwater_net::Jitter;
 
 use crate::session::SessionError;
@@ -55,7 +56,9 @@ impl Backoff {
                 self.delays.attempts(),
                 error.message
             ),
-            "check that the database and its listener are running and reachable, then restart the task",
+            format!(
+                "check that the database and its listener are running and reachable, then {RESTART_TASK}"
+            ),
         )
     }
 

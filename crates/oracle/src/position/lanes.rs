@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
+
 use super::ResumePoint;
 use crate::error::start_over;
 use crate::{Code, OracleError, RedoPoint, RedoThread, TransactionKey};
@@ -227,7 +229,7 @@ fn other_threads(stored: RedoThread, threads: &BTreeSet<RedoThread>) -> OracleEr
             captured.join(", ")
         ),
         format!(
-            "disable the redo threads that are not in use, and restart the connector; or {}",
+            "disable the redo threads that are not in use, and {RESTART_CONNECTOR}; or {}",
             start_over()
         ),
     )

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::remedy::{OffsetEdit, RESTART_CONNECTOR};
 
 use super::resume::{read_to, resume};
 use super::transaction_positions::Emitted;
@@ -236,8 +236,8 @@ impl Progress {
                     "redo thread {thread} wrote a COMMIT, but only redo threads {} are captured",
                     captured.join(", ")
                 ),
-                "enable only the intended redo threads, then restart the connector; multiple threads require \
-                 cdc.rac.enabled=true",
+                format!("enable only the intended redo threads, then {RESTART_CONNECTOR}; multiple threads require \
+                 cdc.rac.enabled=true"),
             )
         })
     }

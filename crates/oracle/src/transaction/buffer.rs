@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use highwater_connector::remedy::RESTART_TASK;
+
 use super::bounds::OpenBounds;
 use super::entry::{Entry, EntrySummary, Start};
 use super::meter::Meter;
@@ -347,7 +349,7 @@ fn exhausted(error: &SpillError, largest: &[EntrySummary]) -> OracleError {
         format!(
             "spill storage for open transactions {what}: {error}; largest transactions: {largest}"
         ),
-        format!("end the listed transactions, or {setting}, then restart the task"),
+        format!("end the listed transactions, or {setting}, then {RESTART_TASK}"),
     )
 }
 

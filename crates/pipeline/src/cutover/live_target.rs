@@ -3,6 +3,7 @@
 //! Such a run never requests a snapshot, and it ends with a stopped sink whatever fails.
 
 use highwater_api::topics::{PageEnd, Record, RecordPage};
+use highwater_connector::remedy::Subcommand;
 use highwater_control::connector::Pipeline;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Marker, Phase, refused};
@@ -173,7 +174,8 @@ impl Run<'_> {
         error: CommandError,
     ) -> CommandError {
         let error = error.kept("the target, which applications may be using; the sink is stopped");
-        if error.code != DIFFERENT && !error.remedy.contains("highwater snapshot") {
+        // The remedy may be that of a failed connector.
+        if error.code != DIFFERENT && !Subcommand::Snapshot.is_in(&error.remedy) {
             return error;
         }
         if !marker.was_done {

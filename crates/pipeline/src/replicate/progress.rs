@@ -6,7 +6,7 @@ use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState};
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
-use highwater_control::server::status::warnings;
+use highwater_control::server::status::{task_fact, warnings};
 use highwater_control::server::watch::Watch;
 use highwater_control::server::{Server, fetch, own_path, path};
 use highwater_control::units::grouped;
@@ -65,8 +65,15 @@ pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: 
 /// snapshot, although that snapshot has ended.
 pub async fn finished_snapshot_warnings(api: &dyn Server, source: &str) -> HashSet<String> {
     let status = Watch::new(api, source).status().await.unwrap_or_default();
-    let report: SnapshotProgress =
-        fetch(api, &own_path(source, "/snapshots")).await.unwrap_or_default();
+    if let Some(outdated) = task_fact(&status["tasks"][0], "outdated_warnings") {
+        return outdated.lines().map(str::to_owned).collect();
+    }
+    let report = fetch(api, &own_path(source, "/snapshots")).await.unwrap_or_default();
+    finished_in_0_3(&status, &report)
+}
+
+/// Recognizes the same warnings of a server up to release 0.3.0, which does not list them.
+fn finished_in_0_3(status: &Value, report: &SnapshotProgress) -> HashSet<String> {
     let is_finished = |warning: &&str| {
         let Some(start) = warning.strip_suffix(" is read in a snapshot") else { return false };
         !report.tables.iter().any(|entry| {
@@ -74,5 +81,5 @@ pub async fn finished_snapshot_warnings(api: &dyn Server, source: &str) -> HashS
                 && start.ends_with(&format!("; {}", entry.table))
         })
     };
-    warnings(&status).into_iter().filter(is_finished).map(str::to_owned).collect()
+    warnings(status).into_iter().filter(is_finished).map(str::to_owned).collect()
 }

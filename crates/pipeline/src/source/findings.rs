@@ -11,9 +11,6 @@ use serde_json::Value;
 
 use super::plan::{EXCLUDED_COLUMNS, Plan, TABLES};
 
-/// The text by which a PostgreSQL source's error shows that a statement waited too long for a lock.
-const LOCK_TIMEOUT: &str = "(SQLSTATE 55P03)";
-
 /// The findings as they count for a requested configuration.
 pub(super) struct Review {
     pub(super) findings: Vec<Value>,
@@ -55,12 +52,8 @@ impl Review {
         if has_new_exclusions {
             reject_unmatched_columns(&mut findings, &plain(&config[EXCLUDED_COLUMNS]));
         }
-        for text in
-            findings.iter_mut().filter_map(Value::as_object_mut).flat_map(|it| it.values_mut())
-        {
-            if let (Value::String(text), true) = (text, plan.given.contains_key(tables_key)) {
-                *text = text.replace(tables_key, "--tables");
-            }
+        if plan.given.contains_key(tables_key) {
+            findings.iter_mut().for_each(|finding| name_tables_flag(finding, tables_key));
         }
         Ok(Self { findings, is_busy, has_new_exclusions })
     }
@@ -78,6 +71,15 @@ impl Review {
     }
 }
 
+/// Names `--tables` wherever a finding names the configuration key that the flag has set.
+fn name_tables_flag(finding: &mut Value, key: &str) {
+    for member in ["what", "reason", "do"] {
+        if let Some(Value::String(message)) = finding.get_mut(member) {
+            *message = message.replace(key, "--tables");
+        }
+    }
+}
+
 fn cause_of(kind: &dyn SourceKind, finding: &Value) -> Option<FindingCause> {
     kind.cause_of(finding["code"].as_str()?)
 }
@@ -85,7 +87,8 @@ fn cause_of(kind: &dyn SourceKind, finding: &Value) -> Option<FindingCause> {
 /// Returns true if the source accepted the login, but locks or load delay the checks. The task
 /// repeats them.
 fn is_busy(finding: &Value) -> bool {
-    finding["code"] == "SOURCE_SILENT" || plain(&finding["what"]).contains(LOCK_TIMEOUT)
+    finding["code"] == "SOURCE_SILENT"
+        || finding["busy"].as_bool().unwrap_or_else(|| is_lock_timeout_in_0_3(finding))
 }
 
 /// Returns true if another password may help.
@@ -116,6 +119,10 @@ fn reject_unmatched_columns(findings: &mut [Value], list: &str) {
 /// the caller must then recognize their wording, which can no longer change.
 fn is_about(finding: &Value, key: &str) -> Option<bool> {
     finding["keys"].is_array().then(|| keys(finding).any(|own| own == key))
+}
+
+fn is_lock_timeout_in_0_3(finding: &Value) -> bool {
+    plain(&finding["what"]).contains("(SQLSTATE 55P03)")
 }
 
 fn is_refusal_in_0_3(finding: &Value) -> bool {
@@ -154,6 +161,14 @@ mod tests {
                 Review::of(&plan, &json!({ TABLES: "a" }), Some(&json!({})), vec![finding]);
             assert_eq!(review.unwrap().findings[0]["severity"], expected);
         }
+    }
+
+    #[test]
+    fn a_lock_timeout_is_recognized_in_any_wording() {
+        assert!(is_busy(&json!({ "what": "reworded", "busy": true })));
+        assert!(!is_busy(&json!({ "what": "no such table (SQLSTATE 42P01)" })));
+        // Release 0.3.0.
+        assert!(is_busy(&json!({ "what": "lock timeout (SQLSTATE 55P03)" })));
     }
 
     #[test]

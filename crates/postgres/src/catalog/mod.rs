@@ -9,6 +9,7 @@ pub(crate) mod rows;
 pub(crate) mod server;
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::postgres::Login;
@@ -19,7 +20,7 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, Statement};
 
 use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
-use crate::error::{code, from_login, from_query, unreadable};
+use crate::error::{code, from_login, from_query, sqlstate, unreadable};
 
 /// A regular SQL connection to the database, as opposed to a replication connection.
 pub(crate) struct Catalog {
@@ -33,6 +34,8 @@ pub(crate) struct Catalog {
     /// A cache of prepared statements, keyed by SQL text. It avoids repeated planning, which costs
     /// more than running a catalog query.
     statements: Mutex<HashMap<String, Statement>>,
+    /// Whether the last query failed because it waited too long for a lock.
+    was_locked_out: AtomicBool,
 }
 
 impl Drop for Catalog {
@@ -96,7 +99,8 @@ impl Catalog {
             tokio::select! { _ = connection => {}, () = until_shutdown(&server) => {} }
         });
         let statements = Mutex::default();
-        Ok(Self { client, driver, login, version: 0, is_raw: false, statements })
+        let was_locked_out = AtomicBool::new(false);
+        Ok(Self { client, driver, login, version: 0, is_raw: false, statements, was_locked_out })
     }
 
     /// Returns `server_version_num`, such as 150018.
@@ -114,6 +118,11 @@ impl Catalog {
         !self.client.is_closed()
     }
 
+    /// Returns true if the last query failed because it waited too long for a lock.
+    pub(crate) fn was_locked_out(&self) -> bool {
+        self.was_locked_out.load(Ordering::Relaxed)
+    }
+
     /// Waits for the server's response, and converts a query error or a timeout to a
     /// `ConnectorError`.
     async fn answer<T>(
@@ -121,7 +130,11 @@ impl Catalog {
         doing: &str,
         asked: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, ConnectorError> {
-        match timeout(self.login.answer_timeout, asked).await {
+        let answer = timeout(self.login.answer_timeout, asked).await;
+        let is_locked_out = matches!(&answer, Ok(Err(error))
+            if error.code().is_some_and(|it| it.code() == sqlstate::LOCK_NOT_AVAILABLE));
+        self.was_locked_out.store(is_locked_out, Ordering::Relaxed);
+        match answer {
             Ok(answer) => answer.map_err(|error| from_query(doing, &error)),
             Err(_) => Err(silent(&self.login, self.login.answer_timeout)),
         }

@@ -507,7 +507,14 @@ impl Stream {
     }
 
     pub(crate) fn facts(&self) -> Vec<Fact> {
-        self.incremental.facts(&self.engine.delivery)
+        let Delivery { notices, tracker, .. } = &self.engine.delivery;
+        let mut facts = self.incremental.facts(&self.engine.delivery);
+        if notices.iter().any(|notice| notice.snapshot.is_some()) {
+            let outdated = notices.iter().filter(|notice| tracker.is_outdated(notice));
+            let lines: Vec<_> = outdated.map(|notice| notice.text.as_str()).collect();
+            facts.push(("outdated_warnings", lines.join("\n")));
+        }
+        facts
     }
 
     /// Returns the messages for the task's status: recently detected table changes, and current
@@ -516,7 +523,7 @@ impl Stream {
         let Delivery { notices, warnings, output, .. } = &self.engine.delivery;
         notices
             .iter()
-            .cloned()
+            .map(|notice| notice.text.clone())
             .chain(warnings.texts())
             .chain(output.shared.topics.warnings())
             .chain(self.heartbeat.as_ref().and_then(Heartbeat::warning))

@@ -1,7 +1,7 @@
 //! The database checks of `highwater doctor`. They change nothing and use no WAL sender.
 
 use highwater_connector::remedy::RESUME;
-use highwater_connector::{ConnectorError, Finding, Hold, Severity, SourceOffset};
+use highwater_connector::{ConnectorError, Finding, Hold, SOURCE_BUSY, Severity, SourceOffset};
 
 use crate::catalog::Catalog;
 use crate::error::code;
@@ -14,13 +14,26 @@ use crate::settings::{Adopt, Settings};
 /// Checks a connector's database for `highwater doctor`, and returns the findings.
 ///
 /// # Errors
-/// If the database cannot be queried. A problem that would prevent the connector from starting is
-/// returned as a finding, not as an error.
+/// If the database cannot be queried. A problem that would prevent the connector from starting, or a
+/// lock that delays the checks, is returned as a finding.
 pub(crate) async fn examine(
     settings: &Settings,
     offset: Option<&SourceOffset>,
 ) -> Result<Vec<Finding>, ConnectorError> {
     let catalog = Catalog::connect(&settings.login).await?;
+    match findings(&catalog, settings, offset).await {
+        Err(error) if catalog.was_locked_out() => {
+            Ok(vec![Finding::from_error(&error).about(SOURCE_BUSY)])
+        }
+        examined => examined,
+    }
+}
+
+async fn findings(
+    catalog: &Catalog,
+    settings: &Settings,
+    offset: Option<&SourceOffset>,
+) -> Result<Vec<Finding>, ConnectorError> {
     let slot = catalog.slot(&settings.slot).await?;
     let (room, holding) = (catalog.room().await?, catalog.holding(&settings.slot).await?);
     let (capacity, (inventory, _)) =

@@ -16,7 +16,7 @@ use crate::offset::Reached;
 use crate::offset::lsn::Lsn;
 use crate::pgoutput::Tuple;
 use crate::schema::table_schema::Table;
-use crate::tracking::Tracker;
+use crate::tracking::{Notice, Tracker};
 
 /// The maximum number of messages about recently changed tables that the task's status shows.
 const NOTICES: usize = 10;
@@ -67,7 +67,7 @@ pub(crate) struct Delivery {
     /// twice.
     pub(crate) warnings: Warnings,
     /// Messages about recently changed tables, for the task's status.
-    pub(crate) notices: VecDeque<String>,
+    pub(crate) notices: VecDeque<Notice>,
     pub(crate) described: Described,
     /// The WAL position and event index of the end of the connector's change topic (the trail) when
     /// the task started.
@@ -116,7 +116,7 @@ impl Delivery {
     }
 
     /// Adds a sentence about a table change to those that the status shows.
-    pub(crate) fn note(&mut self, notice: String) {
+    pub(crate) fn note(&mut self, notice: Notice) {
         self.notices.push_back(notice);
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES));
     }

@@ -251,7 +251,7 @@ impl Delivery {
             self.mark(&table, op, &Stamp::new(at, now_us(), SnapshotMark::True), items)?;
         }
         tracing::warn!(code = crate::error::code::TABLE_CHANGED, "{what}");
-        self.note(what);
+        self.note(crate::tracking::Notice { text: what, snapshot: None });
         Ok(())
     }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use highwater_connector::ConnectorError;
+use highwater_connector::remedy::AS_ADMINISTRATOR;
 
 use super::plan::Plan;
 use super::refusal;
@@ -40,7 +41,7 @@ pub(crate) fn problems(
     let (name, user) = (&settings.login.user, quoted(&settings.login.user));
     let mut problems = Vec::new();
     let mut lacks = |what: String, sql: Vec<String>| {
-        let remedy = format!("as an administrator: {}", sql.join("; "));
+        let remedy = format!("{AS_ADMINISTRATOR} {}", sql.join("; "));
         problems
             .push(refusal(code::PRIVILEGE, format!("user {name} {what}"), remedy).fixed_by(sql));
     };

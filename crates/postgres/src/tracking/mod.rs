@@ -44,6 +44,7 @@ use crate::schema::lineage::Families;
 use crate::settings::{Settings, state_topic};
 use entry::{Entry, EntryId, StoredSnapshots};
 use job::JobCursor;
+pub(crate) use response::Notice;
 use state::{Header, Snapshots, TableState};
 
 /// The records that were read from the state topic, in which the connector stores its per-table

@@ -19,7 +19,23 @@ use crate::settings::ChangeHandling;
 /// values. Above this limit, the whole table is read again.
 const REPAIRS: usize = 100;
 
+/// A sentence about a table change, for the task's status.
+#[derive(Debug)]
+pub(crate) struct Notice {
+    pub(crate) text: String,
+    /// The table whose snapshot the sentence announces.
+    pub(crate) snapshot: Option<TableName>,
+}
+
 impl Tracker {
+    /// Returns true if the notice announces a snapshot that has since completed.
+    pub(crate) fn is_outdated(&self, notice: &Notice) -> bool {
+        notice.snapshot.as_ref().is_some_and(|name| {
+            let report = self.jobs.tables().get(name).and_then(|table| table.report(name));
+            report.is_none_or(|report| report.state == "completed")
+        })
+    }
+
     /// Stores the new table state from `comparison`, and queues a snapshot or logs a warning for
     /// each table that changed without row events.
     ///
@@ -28,7 +44,7 @@ impl Tracker {
         &mut self,
         survey: &Survey,
         comparison: Comparison,
-    ) -> BTreeMap<TableName, String> {
+    ) -> BTreeMap<TableName, Notice> {
         let Comparison { tables, mut drifts, .. } = comparison;
         let gone: Vec<u32> =
             self.tables.keys().copied().filter(|oid| !tables.contains_key(oid)).collect();
@@ -86,7 +102,7 @@ impl Tracker {
         }
     }
 
-    fn respond(&mut self, drift: &Drift) -> Option<String> {
+    fn respond(&mut self, drift: &Drift) -> Option<Notice> {
         let Drift { name, scope, reason, kind } = drift;
         let settings = &self.settings;
         let is_read = match kind {
@@ -127,8 +143,11 @@ impl Tracker {
             (false, _) => self.jobs.mark_stale(name, reason.clone()),
         }
         tracing::warn!(code = code::TABLE_CHANGED, "{reason}; {response}");
+        let is_whole = !matches!(scope, Scope::Empty | Scope::Partition(_));
+        let snapshot = (is_read && is_whole).then(|| name.clone());
         // A stale table is reported for as long as it is stale.
-        (is_read || *scope == Scope::Empty).then(|| format!("{reason}; {response}"))
+        (is_read || *scope == Scope::Empty)
+            .then(|| Notice { text: format!("{reason}; {response}"), snapshot })
     }
 
     /// Ends a table's current job. `failure` is the cause if the job did not complete.

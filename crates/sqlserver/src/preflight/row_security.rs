@@ -1,7 +1,7 @@
 //! Detects row-level security policies. A policy silently filters the rows of a snapshot, but does
 //! not filter change tables.
 
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
 use highwater_connector::{ConnectorError, ErrorKind, Finding};
 
 use super::advice;
@@ -112,7 +112,7 @@ pub(crate) async fn incomplete(
     if !may_be_hidden(settings, connection).await? {
         error.remedy = format!(
             "revoke the DENY VIEW DEFINITION that hides the policy or its schema from user {}, then \
-             restart the connector",
+             {RESTART_CONNECTOR}",
             database.user
         );
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_cdc::skip::SkipList;
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, ErrorKind, Header, LogRecord, Problem, SchemaAndValue};
 use highwater_data::{Converter, DataError, Role, unknown_options};
@@ -228,12 +229,12 @@ impl RoleConverter {
         } else {
             let remedy = if matches!(error, DataError::RegistryRefused(_)) {
                 format!(
-                    "fix the subject in the registry and restart the connector, or correct \
+                    "fix the subject in the registry and {RESTART_CONNECTOR}, or correct \
                      {key}.{} and the converter's credentials",
                     self.converter.registry_option()
                 )
             } else {
-                format!("set {key} and its options to match the data, then restart the connector")
+                format!("set {key} and its options to match the data, then {RESTART_CONNECTOR}")
             };
             ConnectorError::stop(error.code(), ErrorKind::Data, what, remedy)
         };
@@ -297,7 +298,7 @@ fn full_name(kind: &str, named: &str) -> String {
 fn not_transformed(failed: TransformError) -> Box<Failure> {
     let code = failed.code();
     let remedy = format!(
-        "change transforms.{} or add a predicate that excludes such records, then restart the connector",
+        "change transforms.{} or add a predicate that excludes such records, then {RESTART_CONNECTOR}",
         failed.transform
     );
     let what = format!("transform {} failed: {}", failed.transform, row_data(&failed.error));

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_connector::remedy::{RESTART_TASK, TASK_RETRIES};
 use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind, Problem};
 
@@ -124,10 +125,9 @@ async fn renewed<T: Send + 'static>(
 fn unavailable(problems: &[Problem]) -> ConnectorError {
     let what = format!("a secret is unavailable: {}", listed(problems));
     ConnectorError {
-        remedy:
-            "provide the secret at the location that the configuration refers to; the task retries \
-             automatically"
-                .to_owned(),
+        remedy: format!(
+            "provide the secret at the location that the configuration refers to; {TASK_RETRIES}"
+        ),
         ..ConnectorError::again("SECRET_UNAVAILABLE", ErrorKind::Configuration, what)
     }
 }
@@ -140,7 +140,7 @@ fn unfit(problems: &[Problem]) -> ConnectorError {
             "a value that the configuration refers to is no longer valid: {}",
             listed(problems)
         ),
-        "correct the referenced value, then restart the task",
+        format!("correct the referenced value, then {RESTART_TASK}"),
     )
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_connector::{Finding, patterns};
+use highwater_connector::{Finding, SOURCE_BUSY, patterns};
 use serde::Serialize;
 
 use crate::plugins::Properties;
@@ -14,6 +14,9 @@ pub(super) struct KeyedFinding<'a> {
     finding: Finding,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     keys: BTreeSet<&'a str>,
+    /// Whether a lock kept the checks from finishing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    busy: bool,
 }
 
 impl<'a> KeyedFinding<'a> {
@@ -32,7 +35,8 @@ impl<'a> KeyedFinding<'a> {
         let named = defined.iter().copied().filter(|key| subjects.contains(key));
         let lists = given.iter().filter(|(_, list)| patterns(list).iter().any(is_subject));
         let keys = named.chain(lists.map(|(key, _)| key.as_str())).collect();
-        Self { finding: finding.of(connector), keys }
+        let busy = finding.subject == SOURCE_BUSY;
+        Self { finding: finding.of(connector), keys, busy }
     }
 }
 
@@ -50,6 +54,7 @@ mod tests {
         for (subject, keys) in [
             ("", Value::Null),
             ("t.x", Value::Null),
+            (SOURCE_BUSY, Value::Null),
             ("password", json!(["password"])),
             ("t.a", json!(["excluded"])),
             ("t.x\ny", json!(["excluded"])),
@@ -59,6 +64,7 @@ mod tests {
             let finding = Finding::new(Severity::Warning, "X_1", "w", "r", "d").about(subject);
             let answer = json!(KeyedFinding::new(finding, "shop", &["password"], &given));
             assert_eq!(answer["keys"], keys, "{subject}");
+            assert_eq!(answer["busy"] == true, subject == SOURCE_BUSY);
             assert_eq!(answer["subject"], "connector shop");
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use highwater_connector::remedy::{RESTART_CONNECTOR, TASK_RETRIES};
 use highwater_connector::{ConnectorError, ErrorKind, OwnRecord, SideTopics};
 use highwater_kafka::{
     Admin, ErrorCode, KafkaError, Lease, ReadRecord, Reader, TransactionSettings, Writer,
@@ -101,11 +102,6 @@ const LASTING: [ErrorCode; 10] = [
 /// Error code of a transaction that exceeded its timeout.
 pub(crate) const TRANSACTION_TIMED_OUT: &str = "TRANSACTION_TIMED_OUT";
 
-/// The remedy for a partition without a leader. The partition may be damaged, which retries cannot
-/// fix.
-const OFFLINE: &str = "the task retries automatically; if the error persists, the partition is offline, and \
-     the log of the server that hosts it names the file and the remedy";
-
 /// Converts a log error to a connector error. It is retriable unless the log's rejection is
 /// permanent.
 pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
@@ -122,7 +118,11 @@ pub(crate) fn log_error(error: &KafkaError) -> ConnectorError {
     if !LASTING.into_iter().any(|lasting| error.is(lasting)) {
         let mut passing = ConnectorError::again(code, ErrorKind::Log, error.to_string());
         if error.is(ErrorCode::LEADER_NOT_AVAILABLE) {
-            OFFLINE.clone_into(&mut passing.remedy);
+            // The partition may be damaged, which retries cannot fix.
+            passing.remedy = format!(
+                "{TASK_RETRIES}; if the error persists, the partition is offline, and the log of the \
+                 server that hosts it names the file and the remedy"
+            );
         }
         return passing;
     }
@@ -139,13 +139,16 @@ fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
             "PRODUCER_FENCED",
             ErrorKind::Log,
             what,
-            "run this connector on only one server: stop the other server, or give it another \
-             worker.group_id; then restart the connector",
+            format!(
+                "run this connector on only one server: stop the other server, or give it another \
+                 worker.group_id; then {RESTART_CONNECTOR}"
+            ),
         ),
         KafkaError::TransactionTimedOut { .. } => ConnectorError {
-            remedy: "the task retries automatically from its stored position; if the error recurs, the log or \
+            remedy: format!(
+                "{TASK_RETRIES} from its stored position; if the error recurs, the log or \
                  the source is too slow: raise producer.override.transaction.timeout.ms"
-                .to_owned(),
+            ),
             ..ConnectorError::again(TRANSACTION_TIMED_OUT, ErrorKind::Log, what)
         },
         _ => return None,
@@ -156,17 +159,21 @@ fn transaction_error(error: &KafkaError) -> Option<ConnectorError> {
 }
 
 /// Returns the remedy for a permanent rejection by the log.
-fn remedy(error: &KafkaError) -> &'static str {
+fn remedy(error: &KafkaError) -> String {
     if error.is(ErrorCode::MESSAGE_TOO_LARGE) {
-        "raise max.message.bytes of the topic, then restart the connector"
+        format!("raise max.message.bytes of the topic, then {RESTART_CONNECTOR}")
     } else if error.is(ErrorCode::RECORD_LIST_TOO_LARGE) {
-        "raise segment.bytes of the topic, then restart the connector"
+        format!("raise segment.bytes of the topic, then {RESTART_CONNECTOR}")
     } else if error.is(ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
-        "grant this server's user permission to write to the topic, then restart the connector"
+        format!(
+            "grant this server's user permission to write to the topic, then {RESTART_CONNECTOR}"
+        )
     } else if error.is(ErrorCode::SASL_AUTHENTICATION_FAILED) {
-        "correct the server's --kafka-config and restart the server, or restart the connector"
+        format!(
+            "correct the server's --kafka-config and restart the server, or {RESTART_CONNECTOR}"
+        )
     } else {
-        "fix the cause of the rejection, then restart the connector"
+        format!("fix the cause of the rejection, then {RESTART_CONNECTOR}")
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{ConnectorError, ErrorKind, Retention, Routing, Writers};
 use highwater_kafka::{Admin, ErrorCode, KafkaError, NewTopic};
 
@@ -148,7 +149,7 @@ fn not_made(error: &KafkaError, replication: i16, key: &str) -> ConnectorError {
         return log_error(error);
     }
     let remedy = format!(
-        "set {key}, which is {replication}, to at most the number of brokers, then restart the connector"
+        "set {key}, which is {replication}, to at most the number of brokers, then {RESTART_CONNECTOR}"
     );
     ConnectorError::stop("LOG_REFUSED", ErrorKind::Log, error.to_string(), remedy)
 }
@@ -160,7 +161,7 @@ async fn exists(admin: &Admin, topic: &str) -> Result<(), ConnectorError> {
             "TOPIC_MISSING",
             ErrorKind::Log,
             format!("topic {topic} does not exist, and this server does not create topics for connectors"),
-            "create the topic and restart the connector, or set worker.topic_creation_enable=true",
+            format!("create the topic and {RESTART_CONNECTOR}, or set worker.topic_creation_enable=true"),
         )
     })
 }
@@ -172,7 +173,9 @@ pub(crate) fn own(topic: &str) -> ConnectorError {
         "TOPIC_UNFIT",
         ErrorKind::Log,
         format!("topic {topic} is an internal topic"),
-        "use another topic in the connector's configuration or its transforms, then restart the connector",
+        format!(
+            "use another topic in the connector's configuration or its transforms, then {RESTART_CONNECTOR}"
+        ),
     )
 }
 

@@ -1,5 +1,6 @@
 //! Detects a source transaction that can never finish within the Kafka transaction timeout.
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{ConnectorError, Retry, SourceOffset};
 
 use crate::config::{Boundary, Delivery, Transactions};
@@ -40,9 +41,11 @@ impl Overlong {
             error.what,
             timeout.as_millis()
         );
-        let remedy = "set transaction.boundary=poll, or raise the connector's \
-             producer.override.transaction.timeout.ms, then restart the connector";
-        ConnectorError { retry: Retry::Never, what, remedy: remedy.to_owned(), ..error }
+        let remedy = format!(
+            "set transaction.boundary=poll, or raise the connector's \
+             producer.override.transaction.timeout.ms, then {RESTART_CONNECTOR}"
+        );
+        ConnectorError { retry: Retry::Never, what, remedy, ..error }
     }
 }
 

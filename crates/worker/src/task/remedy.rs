@@ -1,6 +1,8 @@
 //! Adds restart instructions to the advice in an error that leaves a task FAILED.
 
-use highwater_connector::remedy::{Action, RESTART, actions};
+use highwater_connector::remedy::{
+    Action, NEXT_STEP, RESTART, TASK_RETRIES, actions, followed_by, steps, with_restart_command,
+};
 use highwater_connector::{ConnectorError, Retry};
 
 /// Returns true if the action starts the task, leads to the command that does, or replaces a restart.
@@ -24,19 +26,20 @@ fn replaces_restart(action: &Action) -> bool {
 pub(super) fn for_failed_task(mut error: ConnectorError) -> ConnectorError {
     if error.retry == Retry::Backoff {
         let advice: Vec<_> =
-            error.remedy.split("; ").filter(|it| !it.contains("retries automatically")).collect();
-        let advice =
-            if advice.is_empty() { "fix the reported error".to_owned() } else { advice.join("; ") };
+            steps(&error.remedy).filter(|step| !TASK_RETRIES.is_in(step)).collect();
+        let advice = if advice.is_empty() {
+            "fix the reported error".to_owned()
+        } else {
+            advice.join(NEXT_STEP)
+        };
         error.remedy = format!("retries stopped because errors.retry.timeout expired: {advice}");
     }
-    let remedy = &mut error.remedy;
-    let advised: Vec<_> = actions(remedy).collect();
-    let end_of = |words: &str| Some(remedy.rfind(words)? + words.len());
-    match end_of("restart the connector").or_else(|| end_of("restart the task")) {
+    let advised: Vec<_> = actions(&error.remedy).collect();
+    match with_restart_command(&error.remedy) {
         _ if advised.contains(&Action::Restart) => {}
-        Some(end) => remedy.insert_str(end, &format!(" ({RESTART})")),
+        Some(completed) => error.remedy = completed,
         None if advised.iter().any(replaces_restart) => {}
-        None => *remedy = format!("{remedy}; then {RESTART}"),
+        None => error.remedy = followed_by(&error.remedy, RESTART),
     }
     error
 }

@@ -54,26 +54,41 @@ fn not_made(topic: &str, error: &KafkaError) -> CommandError {
             ("LOG_INVALID_PARTITIONS", "choose another value for --partitions")
         }
         // Other storage errors have the same Kafka code, and leave the outcome open.
-        error if log_message(error, "LOG_NO_SPACE").is_some() => (
+        error if BrokerMessage::of(error).log_code == Some("LOG_NO_SPACE") => (
             "LOG_NO_SPACE",
             "free space, then retry; highwater topic list shows the size of each topic",
         ),
         error => return change_failure(error, &show(topic)),
     };
-    let what = log_message(error, code).unwrap_or_else(|| broker_message(error));
+    let message = BrokerMessage::of(error);
+    let what = if message.log_code == Some(code) { message.cause } else { message.whole };
     CommandError::unchanged(Exit::Refused, code, what).remedy(remedy)
 }
 
-fn broker_message(error: &KafkaError) -> &str {
-    match error {
-        KafkaError::Refused { detail, .. } => detail.trim_start_matches(": "),
-        _ => "",
-    }
+/// The message of a broker's refusal. Kafka's protocol has no field for the embedded log's error
+/// code, so the broker sends `CODE: cause`.
+#[derive(PartialEq, Eq, Debug)]
+struct BrokerMessage<'a> {
+    whole: &'a str,
+    log_code: Option<&'a str>,
+    /// The message without the log's code.
+    cause: &'a str,
 }
 
-/// Returns the embedded log's message if it has this code. Kafka's protocol has no field for it.
-fn log_message<'a>(error: &'a KafkaError, code: &str) -> Option<&'a str> {
-    Some(broker_message(error).strip_prefix(code)?.trim_start_matches(": "))
+impl<'a> BrokerMessage<'a> {
+    fn of(error: &'a KafkaError) -> Self {
+        // The client puts the same separator before the message.
+        let split = |text: &'a str| text.split_once(": ");
+        let whole = match error {
+            KafkaError::Refused { detail, .. } => split(detail).map_or("", |(_, whole)| whole),
+            _ => "",
+        };
+        let is_code = |code: &str| code.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+        match split(whole).filter(|(code, _)| is_code(code)) {
+            Some((code, cause)) => Self { whole, log_code: Some(code), cause },
+            None => Self { whole, log_code: None, cause: whole },
+        }
+    }
 }
 
 fn show(topic: &str) -> String {
@@ -199,7 +214,7 @@ async fn alter(
     cluster.reach().await?;
     cluster.admin.alter_topic(topic, changes).await.map_err(|error| match &error {
         KafkaError::Refused { .. } if error.is(ErrorCode::INVALID_CONFIG) => {
-            let what = broker_message(&error);
+            let what = BrokerMessage::of(&error).whole;
             CommandError::unchanged(Exit::Refused, "TOPIC_SETTING_REFUSED", what)
                 .remedy(format!("highwater topic show {topic} --output json lists every setting"))
         }
@@ -254,6 +269,18 @@ async fn starts(cluster: &Cluster, topic: &str) -> Result<Vec<String>, CommandEr
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_brokers_message_is_split_only_at_a_code() {
+        for (whole, log_code, cause) in [
+            ("LOG_NO_SPACE: the log: full", Some("LOG_NO_SPACE"), "the log: full"),
+            ("Invalid value: x", None, "Invalid value: x"),
+        ] {
+            let detail = format!(": {whole}");
+            let error = KafkaError::Refused { what: String::new(), code: 56, name: "", detail };
+            assert_eq!(BrokerMessage::of(&error), BrokerMessage { whole, log_code, cause });
+        }
+    }
 
     #[test]
     fn only_the_embedded_log_supports_holds() {

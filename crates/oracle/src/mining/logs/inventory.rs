@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
+
 use crate::error::start_over;
 use crate::session::{LogPlace, RedoLog, SessionError, ThreadState};
 use crate::{Code, Cursor, Marks, OracleError, RedoThread, Scn};
@@ -192,7 +194,7 @@ fn purged_error(log: &RedoLog) -> OracleError {
             log.name
         ),
         format!(
-            "RMAN> RESTORE ARCHIVELOG SEQUENCE {} THREAD {}; then restart the connector; or {}",
+            "RMAN> RESTORE ARCHIVELOG SEQUENCE {} THREAD {}; then {RESTART_CONNECTOR}; or {}",
             log.sequence,
             log.thread,
             start_over()
@@ -255,7 +257,7 @@ fn gap(thread: RedoThread, missing: &str, from: Scn, until: Scn) -> OracleError 
         ),
         format!(
             "set cdc.archive.destination to a destination that has the logs, or restore them with RMAN \
-             and restart the connector; or {}",
+             and {RESTART_CONNECTOR}; or {}",
             start_over()
         ),
     )

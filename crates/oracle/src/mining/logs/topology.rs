@@ -1,5 +1,7 @@
 //! Checks that a database matches the stored position and has a configuration that can be captured.
 
+use highwater_connector::remedy::RESTART_CONNECTOR;
+
 use crate::error::start_over;
 use crate::session::{
     ArchiveDestination, Database, Identity, OpenMode, Role, Session, ThreadState,
@@ -64,8 +66,7 @@ impl Topology {
                     self.enabled.len()
                 ),
                 format!(
-                    "disable all threads except the one that the position belongs to, and restart the \
-                     connector; or {}",
+                    "disable all threads except the one that the position belongs to, and {RESTART_CONNECTOR}; or {}",
                     start_over()
                 ),
             )),

@@ -9,6 +9,8 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
+use highwater_connector::remedy::RESTART_TASK;
+
 use crate::{Code, OracleError};
 
 use row::StagedRow;
@@ -208,7 +210,9 @@ fn damaged(what: &str) -> OracleError {
     OracleError::new(
         Code::Corruption,
         format!("the staging file of a mining step is corrupt: {what}"),
-        "check the volume of cdc.buffer.spill.dir, then restart the task to repeat the mining step",
+        format!(
+            "check the volume of cdc.buffer.spill.dir, then {RESTART_TASK} to repeat the mining step"
+        ),
     )
 }
 

@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io::{BufReader, Read};
 
+use highwater_connector::remedy::RESTART_TASK;
+
 use super::file::SpillFile;
 use super::frame::{FrameError, HEADER, check_payload, read_header, split_frame};
 use crate::{Code, OracleError};
@@ -103,6 +105,8 @@ pub(crate) fn damaged(place: &str, why: impl std::fmt::Display) -> OracleError {
     OracleError::new(
         Code::Corruption,
         format!("cannot read the changes of an open transaction from {place}: {why}"),
-        "check the volume of cdc.buffer.spill.dir, then restart the task to read the redo again",
+        format!(
+            "check the volume of cdc.buffer.spill.dir, then {RESTART_TASK} to read the redo again"
+        ),
     )
 }

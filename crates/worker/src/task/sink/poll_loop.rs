@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{
     ConnectorError, ErrorKind, Retry, SinkContext, SinkFailure, SinkOffsets, SinkTask,
     TopicPartition,
@@ -144,9 +145,9 @@ impl RunningSink {
         {
             return None;
         }
-        let remedy =
-            "errors.retry.timeout expired: fix the reported error, then restart the connector"
-                .to_owned();
+        let remedy = format!(
+            "errors.retry.timeout expired: fix the reported error, then {RESTART_CONNECTOR}"
+        );
         Some(ConnectorError { retry: Retry::Never, remedy, ..error })
     }
 
@@ -354,17 +355,21 @@ const LASTING: [ErrorCode; 6] = [
 /// Converts a failure of the consumer group into a connector error.
 fn group_error(error: &KafkaError) -> ConnectorError {
     let (code, kind, remedy) = if error.is(ErrorCode::OFFSET_OUT_OF_RANGE) {
-        let remedy = "set the connector's offsets, or set consumer.override.auto.offset.reset to where \
-             reading should begin, then restart the connector";
+        let remedy = format!(
+            "set the connector's offsets, or set consumer.override.auto.offset.reset to where \
+             reading should begin, then {RESTART_CONNECTOR}"
+        );
         ("SINK_NO_OFFSET", ErrorKind::Position, remedy)
     } else if error.is(ErrorCode::INVALID_SESSION_TIMEOUT) {
-        let remedy = "set consumer.override.session.timeout.ms between the brokers' \
-             group.min.session.timeout.ms (6000) and group.max.session.timeout.ms (1800000), then restart the \
-             connector";
+        let remedy = format!(
+            "set consumer.override.session.timeout.ms between the brokers' \
+             group.min.session.timeout.ms (6000) and group.max.session.timeout.ms (1800000), then {RESTART_CONNECTOR}"
+        );
         ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)
     } else if LASTING.into_iter().any(|lasting| error.is(lasting)) {
-        let remedy = "change the group or the connector's consumer.override settings, then restart \
-                      the connector";
+        let remedy = format!(
+            "change the group or the connector's consumer.override settings, then {RESTART_CONNECTOR}"
+        );
         ("SINK_GROUP_REFUSED", ErrorKind::Log, remedy)
     } else {
         return log_error(error);

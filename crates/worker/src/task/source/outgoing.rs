@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, RESTART_CONNECTOR};
 use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, ErrorKind, HW_HEADER, Hw, OtherKey, Position, STATES_HEADER, SourceRecord,
@@ -137,8 +137,7 @@ pub(crate) fn without_key(record: &OutgoingRecord, position: &dyn Position) -> C
             subject(record, position)
         ),
         format!(
-            "set cleanup.policy=delete on topic {topic}, or exclude the table from capture, then restart the \
-             connector"
+            "set cleanup.policy=delete on topic {topic}, or exclude the table from capture, then {RESTART_CONNECTOR}"
         ),
     )
 }

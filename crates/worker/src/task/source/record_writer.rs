@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use highwater_connector::remedy::RESTART_CONNECTOR;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, GenerationMark, Hw, Position, RecordKind, SkippedRow,
     SourceOffset, SourceRecord, Tail,
@@ -234,7 +235,7 @@ impl RecordWriter {
         if let Some(error) = rejection.as_mut().filter(|_| size > MAX_RECORD_BYTES) {
             error.remedy = format!(
                 "no setting admits a record above {MAX_RECORD_BYTES} bytes; exclude the large column or \
-                 field, then restart the connector"
+                 field, then {RESTART_CONNECTOR}"
             );
         }
         Ok((limit, rejection))
