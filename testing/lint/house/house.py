@@ -146,7 +146,8 @@ def findings():
     yield from names(sources)
     yield from folders.findings(sources)
     yield from comments.findings(sources)
-    yield from message_searches.findings(sources, message_searches.listed())
+    templates = {str(it.relative_to(REPOSITORY)): it.read_text() for it in CRATES.glob("*/templates/**/*.html")}
+    yield from message_searches.findings(sources | templates, message_searches.listed())
     yield from measure("files", {p: len(t.splitlines()) for p, t in sources.items()}, MEDIAN_FILE, LONGEST_FILE)
     found = {f"{p}:{f.first} {f.name}": f.lines for p, t in sources.items() for f in functions(t)}
     yield from measure("functions", found, MEDIAN_FUNCTION, LONGEST_FUNCTION)
