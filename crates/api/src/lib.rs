@@ -17,6 +17,7 @@
 //! assert_eq!(serde_json::json!(request).to_string(), r#"{"tables":["public.orders"]}"#);
 //! ```
 
+pub mod audit;
 pub mod backup;
 pub mod delivery;
 pub mod edits;

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::audit::AuditOverview;
 use crate::open_enum::open_enum;
 use crate::problem::ErrorObject;
 use crate::scalar::present;
@@ -141,6 +142,9 @@ pub struct ConnectorOverview {
     pub stale_tables: Option<Vec<StaleTable>>,
     /// Whether a sink reports that its copy differs from the source.
     pub incomplete_copy: Option<bool>,
+    /// The comparison of a sink's tables with their source. Absent unless `audit.enabled` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit: Option<AuditOverview>,
     /// Records per second.
     pub rate: Option<f64>,
     /// The lag in seconds.

@@ -8,10 +8,12 @@
 //! - [`capture`], [`replicate`], [`verify`], [`cutover`]: the commands of those names.
 //! - [`mod@file`]: reads and writes pipeline files.
 //! - [`lifecycle`]: lists, plans, applies, exports and deletes whole pipelines.
+//! - [`audit`]: compares a copy with its source in the background.
 //! - [`guided`]: checks and creates a new pipeline for a request.
 //! - [`waiting`]: waits until a destination has caught up.
 //! - `membership`: decides which connectors belong together.
 
+pub mod audit;
 pub mod capture;
 pub mod cutover;
 pub mod file;

@@ -14,6 +14,9 @@ mod row_history;
 mod sink_target;
 mod topics;
 
+pub use overview::audit::{AUDIT_OVERVIEW, audit_overview};
+pub use overview::delay_of;
+
 use axum::Router;
 use highwater_broker::Coordinator;
 use highwater_control::kind::Kinds;

@@ -98,6 +98,7 @@ fn own() -> Vec<ConfigKey> {
     let mut all = table_keys();
     all.extend_from_slice(selection::KEYS);
     all.extend(value_keys());
+    all.extend(audit_keys());
     all
 }
 
@@ -216,5 +217,18 @@ fn value_keys() -> Vec<ConfigKey> {
         /// The maximum number of records in one batch of writes. A batch also ends when its records
         /// reach 4 MiB.
         "batch.size": Int { min: 1, max: 1_000_000 }, Some("5000"), Low;
+    })
+}
+
+/// Returns the keys of the audit. The server reads them; the sink's task does not.
+fn audit_keys() -> Vec<ConfigKey> {
+    Vec::from(keys! {
+        /// Whether the server compares the target's tables with their PostgreSQL or MySQL source in
+        /// the background, and reports the result in highwater status.
+        "audit.enabled": Boolean, Some("false"), Medium;
+        /// The share of the time for which the audit may keep one connection to each database busy.
+        "audit.busy.percent": Int { min: 1, max: 100 }, Some("1"), Low;
+        /// The time after which the audit compares a table again.
+        "audit.interval.ms": Int { min: 1_000, max: 2_000_000_000 }, Some("600000"), Low;
     })
 }

@@ -23,7 +23,8 @@
 //! a table, `suspect` tells lag from a difference, and `names` maps a table to its copy.
 //! `objects` compares what the rows do not show, such as indexes and sequences. `conversion` applies
 //! a sink's conversion rules to the source's values. `streamed_target` is a target without SQL, such as
-//! tables in files, whose rows are all read and hashed here.
+//! tables in files, whose rows are all read and hashed here. `stepwise` offers the comparison in
+//! short steps, for the audit.
 
 mod catalog;
 mod column;
@@ -38,6 +39,7 @@ mod read;
 mod report;
 mod scan;
 mod source_queries;
+mod stepwise;
 mod streamed_target;
 mod suspect;
 
@@ -50,8 +52,9 @@ pub use objects::{
     Scope, counter_gaps, notes,
 };
 pub use report::{Difference, DifferenceKind, TableReport};
-pub use scan::{CopyOptions, Options, compare, compare_copy, compare_streamed};
+pub use scan::{CopyOptions, Cursor, Options, compare, compare_copy, compare_streamed};
 pub use source_queries::{ListedColumn, file_number, lsn_halves};
+pub use stepwise::{ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair};
 pub use streamed_target::{StreamedColumn, StreamedTarget};
 
 // Former names.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use highwater_database::Fields;
 
 use crate::form::digest;
-use crate::pair::{Key, Pair, Selection, Side};
+use crate::pair::{Key, Pair, Selection, Side, natural};
 use crate::suspect::Row;
 use crate::{Database, Error};
 
@@ -30,6 +30,16 @@ impl Hashes {
         let sum = self.sums.entry(texts(&fields)).or_default();
         (self.rows, *sum) = (self.rows + 1, sum.wrapping_add(hash));
     }
+}
+
+/// Returns the keys whose hashes differ between the source and the target, in the report's order.
+pub(crate) fn differing_keys(sides: &[Hashes; 2]) -> Vec<Key> {
+    let [source, target] = sides.each_ref().map(|side| &side.sums);
+    let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
+    let mut keys: Vec<Key> =
+        keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
+    keys.sort_by_cached_key(natural);
+    keys
 }
 
 /// Reads the row hashes of a key range from one database, then the hashes of the same keys from the

@@ -41,6 +41,7 @@
 // Proving that the future of a task is `Send` needs more than the default.
 #![recursion_limit = "256"]
 
+mod audits;
 mod config;
 mod connectors_dir;
 mod dead_letters;

@@ -124,6 +124,17 @@ pub trait Verifier {
     /// Adds the differences that the sink causes on purpose, such as converted values.
     fn configure(&self, _sink: &Connector, _options: &mut CopyOptions) {}
 
+    /// Returns the address of a stored sink's database, if the audit can compare it range by range.
+    fn address(&self) -> Option<&Address> {
+        None
+    }
+
+    /// Returns true if a cut-over of `sink` from the database `source` has released the target to
+    /// applications. `target` is a session at [`Self::address`].
+    async fn is_cut_over(&self, _target: &mut Database, _source: &str, _sink: &str) -> bool {
+        false
+    }
+
     /// Compares the tables, usually through [`SourceTables::compare_streamed`]. `sink` is `None` if
     /// the pipeline is unknown.
     async fn compare(

@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use highwater_api::Received;
+use highwater_api::audit::{AuditOverview, AuditState};
 use highwater_api::overview::{
     Condition, ConnectorOverview, Hold, LogOverview, Origin, PipelineOverview, ServerOverview, Step,
 };
@@ -98,6 +99,10 @@ fn text(url: &str, overview: &ServerOverview) -> String {
         &connectors.iter().map(connector_row).collect::<Vec<_>>(),
         "no connectors; create one with `highwater capture postgres://USER@HOST/DATABASE`",
     ));
+    let rows: Vec<_> = connectors.iter().filter_map(audit_row).collect();
+    if !rows.is_empty() {
+        sections.push(output::columns(&["COPY", "AUDIT"], &rows));
+    }
     let rows: Vec<_> = streams.iter().map(stream_row).collect();
     sections.push(output::table(&["STREAM", "TOPIC", "CLIENTS"], &rows, "no streams"));
     sections.join("\n\n")
@@ -155,7 +160,24 @@ fn connector_problems(connector: &ConnectorOverview) -> Option<String> {
     let letters = dead_letter_summary(name, connector.dead_letters.as_deref());
     lines.extend(letters.map(|text| ("dead letters", text)));
     lines.extend(connector.warnings.iter().map(|warning| ("warning", safe(warning))));
+    lines.extend(connector.audit.iter().flat_map(audit_lines));
     section(&format!("connector {name}"), &lines)
+}
+
+fn audit_lines(audit: &AuditOverview) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    for table in &audit.tables {
+        let label = if table.state == AuditState::Different { "differs" } else { "unchecked" };
+        lines.push((label, safe(format!("{}: {}", table.table, table.what))));
+        lines.extend(table.rows.iter().map(|row| ("row", safe(row))));
+        lines.extend(table.remedy.iter().map(|remedy| ("do", safe(remedy))));
+    }
+    lines
+}
+
+fn audit_row(connector: &ConnectorOverview) -> Option<Vec<String>> {
+    let sentence = safe(&connector.audit.as_ref()?.sentence);
+    Some(vec![output::cut(safe(&connector.name), NAME_WIDTH), sentence])
 }
 
 fn stream_problems(stream: &StreamStatus) -> Option<String> {

@@ -47,6 +47,7 @@ use doctor::{CheckedLog, Doctor, folders};
 use embedded_log::EmbeddedLog;
 use http::{ConsoleSetup, Gate, listener, watched};
 use operations::Operations;
+use operations::audit::Audits;
 use readiness::Phase;
 use shutdown::{StopSignals, Stopping};
 use telemetry::log_levels::LogLevels;
@@ -148,6 +149,7 @@ struct Server {
     /// The backup jobs. `None` with an external Kafka cluster.
     backups: Option<Arc<BackupJobs>>,
     client: OwnClient,
+    audits: Audits,
     gate: Arc<Gate>,
     http_address: SocketAddr,
     http: JoinHandle<()>,
@@ -218,14 +220,9 @@ impl Server {
             &bootstrap,
             &registry.kinds,
         );
-        let operations = Arc::new(Operations::new(
-            settings,
-            http_address,
-            router,
-            registry,
-            &worker,
-            &bootstrap,
-        ));
+        let operations_on =
+            |api| Operations::new(settings, http_address, api, registry, &worker, &bootstrap);
+        let operations = Arc::new(operations_on(router));
         let checked = match &embedded {
             Some(embedded) => CheckedLog::Embedded {
                 log: embedded.log.clone(),
@@ -233,7 +230,7 @@ impl Server {
                 guard: embedded.guard.clone(),
                 quota: settings.disk_quota,
             },
-            None => CheckedLog::Cluster(bootstrap),
+            None => CheckedLog::Cluster(bootstrap.clone()),
         };
         let kafka = embedded.as_ref().map(|embedded| ("--kafka-listen", embedded.address()));
         let listeners = kafka.into_iter().chain([("--http-listen", http_address)]).collect();
@@ -251,9 +248,11 @@ impl Server {
         let ours = ours.merge(operations.router());
         let connect = worker.router().layer(axum::middleware::map_request(with_requester));
         let connect = connect.layer(axum::Extension(AllRoutes::default()));
-        gate.open(ours.merge(reports).merge(streams.router()).merge(connect));
+        let unguarded = reports.merge(connect);
+        let audits = Audits::start(operations_on(unguarded.clone()), &bootstrap)?;
+        gate.open(ours.merge(streams.router()).merge(unguarded));
         let client = OwnClient::new(operations, &users.access());
-        Ok(Self { embedded, worker, streams, backups, client, gate, http_address, http, stop_http })
+        Ok(Self { embedded, worker, streams, backups, client, audits, gate, http_address, http, stop_http })
     }
 
     fn places(&self, settings: &Settings) -> BannerInfo {
@@ -282,6 +281,7 @@ impl Server {
         if let Some(backups) = &self.backups {
             backups.stop().await;
         }
+        stopping.part("the audits", self.audits.stop()).await;
         stopping.part("the stream connections", self.streams.shutdown()).await;
         stopping.part("the connectors", self.worker.shutdown()).await;
         let _ = self.stop_http.send(true);

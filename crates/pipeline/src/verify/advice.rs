@@ -7,15 +7,15 @@ use highwater_control::text::shell_word;
 use highwater_verify::{DifferenceKind, Listed, TableReport};
 
 /// Advice on repairing tables that differ.
-pub(super) struct Advice {
-    pub(super) text: String,
+pub(crate) struct Advice {
+    pub(crate) text: String,
     /// Whether the text recommends a snapshot. The console then offers a button for it.
     pub(super) has_snapshot: bool,
 }
 
 /// Returns advice for the user on repairing the tables that differ between source and target.
 /// Recommends a snapshot only for tables that a snapshot can repair.
-pub(super) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&TableReport]) -> Advice {
+pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&TableReport]) -> Advice {
     let captured = selected(&pipeline.source.config, tables).unwrap_or_else(|_| tables.to_vec());
     let (mut sentences, mut repairable) = (Vec::new(), Vec::new());
     for report in different {

@@ -3,7 +3,7 @@
 //! `verdict` judges a comparison, `advice` says how to repair it, and `report` formats it. `stored`
 //! compares inside the server, with the logins of a pipeline's connectors.
 
-mod advice;
+pub(crate) mod advice;
 pub(crate) mod report;
 mod stored;
 pub(crate) mod verdict;

@@ -13,9 +13,12 @@ use highwater_control::connector::{Connector, Connectors, Pipeline, is_history};
 use highwater_control::endpoint::source_address;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::host::Host;
-use highwater_control::kind::{Comparison, INCOMPLETE, Kinds, Settings, SourceTables, TargetKind};
+use highwater_control::kind::{
+    Comparison, INCOMPLETE, Kinds, Settings, SourceTables, TargetKind, Verifier,
+};
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::Server;
+use highwater_database::Address;
 use highwater_verify::{CopyOptions, Database, Engine, Listed, TableReport};
 use serde_json::json;
 
@@ -102,10 +105,7 @@ impl StoredPipeline {
         recheck: Option<Duration>,
         redact: &dyn Fn(&str) -> String,
     ) -> Result<FinishedComparison, CommandError> {
-        let pipeline = Pipeline::new(
-            Connector::new(&self.source, json!(settings[0])),
-            Connector::new(&self.sink, json!(settings[1])),
-        );
+        let pipeline = self.connectors(settings);
         let compared = Box::pin(self.compare(api, host, &pipeline, settings, recheck)).await;
         let (mut comparison, all) = compared.map_err(|mut error| {
             error.what = redact(&error.what);
@@ -116,6 +116,48 @@ impl StoredPipeline {
             error.what = redact(&error.what);
         }
         Ok(result(&comparison, &pipeline, &all))
+    }
+
+    /// Pairs the connectors' names with their settings.
+    pub(crate) fn connectors(&self, [source, sink]: [&Settings; 2]) -> Pipeline {
+        Pipeline::new(
+            Connector::new(&self.source, json!(source)),
+            Connector::new(&self.sink, json!(sink)),
+        )
+    }
+
+    pub(crate) fn verifier(
+        &self,
+        host: &Host,
+        sink: &Settings,
+    ) -> Result<Box<dyn Verifier>, CommandError> {
+        self.kind.stored_verifier(&self.sink, sink, host)
+    }
+
+    /// Returns the address of each captured database.
+    pub(crate) fn addresses(&self, source: &Settings) -> Result<Vec<Address>, CommandError> {
+        let databases: Vec<_> = match self.engine {
+            Engine::Postgres => source.get("database.dbname").into_iter().collect(),
+            Engine::MySql => self.namespaces.iter().collect(),
+        };
+        databases.into_iter().map(|name| source_address(self.engine, source, name)).collect()
+    }
+
+    /// Returns the tables of `all` that the sink copies, and adds the columns that it does not copy
+    /// and its conversions to `options`.
+    pub(crate) async fn select(
+        &self,
+        api: &dyn Server,
+        verifier: &dyn Verifier,
+        pipeline: &Pipeline,
+        all: &[Listed],
+        options: &mut CopyOptions,
+    ) -> Result<Vec<Listed>, CommandError> {
+        let mut tables = selected(&pipeline.source.config, all)?;
+        narrow_comparison(api, pipeline, &mut tables, options).await?;
+        verifier.configure(&pipeline.sink, options);
+        ignore_hidden_columns(api, &self.source, all, options).await?;
+        Ok(tables)
     }
 
     async fn catch_up(&self, api: &dyn Server) -> Result<(), CommandError> {
@@ -138,27 +180,19 @@ impl StoredPipeline {
         recheck: Option<Duration>,
     ) -> Result<(Comparison, Vec<Listed>), CommandError> {
         self.catch_up(api).await?;
-        let mut verifier = self.kind.stored_verifier(&self.sink, sink, host)?;
-        let databases: Vec<_> = match self.engine {
-            Engine::Postgres => source.get("database.dbname").into_iter().collect(),
-            Engine::MySql => self.namespaces.iter().collect(),
-        };
+        let mut verifier = self.verifier(host, sink)?;
         let mut whole = Comparison::default();
         let mut listed = Vec::new();
         let mut progress = api.operator().progress();
-        for name in databases {
+        for address in self.addresses(source)? {
             progress.say("connecting to the source and the target");
             let mut options = CopyOptions::default();
             options.base.recheck = recheck.unwrap_or(options.base.recheck);
-            let address = source_address(self.engine, source, name)?;
             let mut database =
                 Database::connect(&address, "source", options.base.statement_timeout).await?;
             verifier.connect(api.operator(), options.base.statement_timeout).await?;
             let all = database.tables().await?;
-            let mut tables = selected(&pipeline.source.config, &all)?;
-            narrow_comparison(api, pipeline, &mut tables, &mut options).await?;
-            verifier.configure(&pipeline.sink, &mut options);
-            ignore_hidden_columns(api, &self.source, &all, &mut options).await?;
+            let tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
             let mut side = SourceTables::new(database, &address, &tables, options);
             side.is_whole = tables.len() == all.len();
             side.has_default_recheck = recheck.is_none();

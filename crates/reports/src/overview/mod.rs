@@ -2,6 +2,7 @@
 //! Uses `full_log`.
 
 mod assessment;
+pub(crate) mod audit;
 mod consumer_groups;
 mod history;
 mod log_status;
@@ -18,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_access::{Operation, Resource, Session, sees_whole_pipelines};
+use highwater_api::audit::AuditState;
 use highwater_api::build;
 use highwater_api::overview::{
     ConnectorHealth, ConnectorKind, ConnectorOverview, Hold, LogOverview, ServerOverview,
@@ -184,7 +186,7 @@ async fn connector(State(overview): State<Arc<Overview>>, Path(name): Path<Strin
 }
 
 /// Returns a connector's state, such as `stopped`, if it may not have delivered the latest changes.
-pub(super) fn delay_of(connector: &ConnectorSummary) -> Option<String> {
+pub fn delay_of(connector: &ConnectorSummary) -> Option<String> {
     let state = assessment::decide(connector, history::Trend::default(), Timestamp::now()).state;
     (!state.is_well()).then(|| state.to_string())
 }
@@ -257,8 +259,12 @@ impl Overview {
         let is_incomplete = has_incomplete_copy(connector);
         let lacks_records =
             !stale.is_empty() || is_incomplete || dead_letters.as_str().is_some_and(|it| it != "0");
-        let needs_attention =
-            verdict.state <= ConnectorHealth::Behind || hold["pressing"] == true || lacks_records;
+        let audit =
+            self.worker.audit(&connector.name).and_then(|it| audit::audit_overview(&it, now));
+        let needs_attention = verdict.state <= ConnectorHealth::Behind
+            || hold["pressing"] == true
+            || lacks_records
+            || audit.as_ref().is_some_and(|audit| audit.state == AuditState::Different);
         build!(ConnectorOverview {
             name: connector.name.clone(),
             kind: connector.status["type"].as_str().map_or(ConnectorKind::Unknown, Into::into),
@@ -272,6 +278,7 @@ impl Overview {
             warnings: warnings.map(str::to_owned).collect(),
             stale_tables: Some(stale),
             incomplete_copy: Some(is_incomplete),
+            audit,
             rate: trend.and_then(|it| it.rate),
             lag_seconds: sample.lag_seconds,
             lag_bytes: behind.or(hold["facts"]["behind_bytes"].as_str()).map(str::to_owned),

@@ -118,6 +118,14 @@ impl Verifier for StoredVerifier {
         }
     }
 
+    fn address(&self) -> Option<&Address> {
+        Some(&self.address)
+    }
+
+    async fn is_cut_over(&self, target: &mut Database, source: &str, sink: &str) -> bool {
+        is_released(target, source, Some(sink)).await
+    }
+
     async fn compare(
         &mut self,
         operator: &dyn Operator,

@@ -5,6 +5,7 @@
 //! any order, and a key is reported only after a lookup on both sides. Different collations therefore
 //! cost time, but do not change the result.
 
+mod range;
 mod recheck;
 mod spill;
 mod streamed;
@@ -16,21 +17,18 @@ use std::time::{Duration, Instant};
 use highwater_database::Fields;
 use highwater_database::conversion::Rules;
 
+pub use self::range::Cursor;
+pub(crate) use self::range::RangeLimits;
 pub use self::streamed::compare_streamed;
 use crate::catalog::Table;
-use crate::pair::{Key, Pair, Selection, Side, natural};
+use crate::pair::{Key, Pair, Selection, Side};
 use crate::partitions::{self, Subject};
-use crate::read::{Hashes, NO_LIMIT, both, count, hashes_by_key, look_up, lookup_keys, texts};
+use crate::read::{Hashes, NO_LIMIT, both, count, differing_keys, look_up, lookup_keys, texts};
 use crate::suspect::{Observation, Row, Suspect};
 use crate::{Cause, Database, Error, Listed, TableName, TableReport};
 
 /// Target duration of a statement. Key ranges shrink or grow to meet it.
 const STATEMENT_TIME: Duration = Duration::from_millis(500);
-const FIRST_CHUNK_ROWS: u64 = 1_000;
-const MIN_CHUNK_ROWS: u64 = 10;
-/// The maximum number of times that a key range's bounds are chosen again because rows were
-/// inserted into the range.
-const MAX_REPLANS: u32 = 8;
 
 /// The maximum number of rows that one scan of a table without a key may return.
 const SCAN_ROWS: u64 = 200_000;
@@ -92,7 +90,7 @@ impl CopyOptions {
             || !self.only_columns.is_empty() && self.only_columns.iter().all(|only| only != column)
     }
 
-    fn pair(&self, name: &TableName, source: &Table, target: &Table) -> Pair {
+    pub(crate) fn pair(&self, name: &TableName, source: &Table, target: &Table) -> Pair {
         Pair::new(source, target, self.rules, |column| self.ignores(name, column))
     }
 }
@@ -248,13 +246,8 @@ impl<D: Sides> Comparison<'_, D> {
 
     /// Looks up the keys whose hashes differ, and queues those whose values differ for a recheck.
     async fn inspect(&mut self, at: usize, pair: &Pair, sides: &[Hashes; 2]) -> Result<(), Error> {
-        let [source, target] = sides.each_ref().map(|side| &side.sums);
         self.reports[at].fetched += sides[0].rows + sides[1].rows;
-        let keys = source.keys().chain(target.keys().filter(|key| !source.contains_key(*key)));
-        let mut keys: Vec<Key> =
-            keys.filter(|it| source.get(*it) != target.get(*it)).cloned().collect();
-        keys.sort_by_cached_key(natural);
-        for keys in keys.chunks(D::batch_keys(pair)) {
+        for keys in differing_keys(sides).chunks(D::batch_keys(pair)) {
             if self.reports[at].is_abandoned {
                 break;
             }
@@ -310,65 +303,28 @@ impl Comparison<'_, [Database; 2]> {
         let pair = self.begin_scan(at, pair);
         if pair.sides[0].key.is_empty() {
             self.scan_buckets(at, &pair).await?;
-        } else if !self.scan_ranges(at, &pair, 0).await? {
-            self.scan_ranges(at, &pair, 1).await?;
+        } else {
+            self.scan_ranges(at, &pair).await?;
         }
         Ok(())
     }
 
-    /// Compares a table range by range, in the key order of one database. `lead` selects that
-    /// database: 0 for the source, 1 for the target.
-    ///
-    /// Returns false if some rows of the other database were not read, because a range had too many
-    /// there.
-    async fn scan_ranges(&mut self, at: usize, pair: &Pair, lead: usize) -> Result<bool, Error> {
-        let most = self.options.chunk_rows.max(MIN_CHUNK_ROWS);
-        let (mut size, mut after, mut replans, mut is_covered) =
-            (most.min(FIRST_CHUNK_ROWS), None, 0, lead == 0);
+    async fn scan_ranges(&mut self, at: usize, pair: &Pair) -> Result<(), Error> {
+        let limits = RangeLimits { rows: self.options.chunk_rows, statement_time: STATEMENT_TIME };
+        let mut cursor = Cursor::default();
         while !self.reports[at].is_abandoned {
             let report = &self.reports[at];
             (self.progress)(&format!("comparing {}: {} rows", report.source, report.rows));
-            let sql = pair.sides[lead].boundary(after.as_ref(), size);
-            let last = self.databases[lead].rows(&sql).await?.pop();
-            if replans > MAX_REPLANS || last.is_some() && last == after {
-                return Err(self.databases[lead]
-                    .session
-                    .unusable("the key does not divide the table into ranges"));
+            let range = cursor.advance(&mut self.databases, pair, limits).await?;
+            if let Some(sides) = &range.hashes {
+                self.inspect(at, pair, sides).await?;
             }
-            let range = Selection::Range(after.as_ref(), last.as_ref());
-            let (began, limit) = (Instant::now(), size << (replans + 1));
-            let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
-            let sums =
-                both(&mut self.databases, pair, |it| it.checksum(range, limit), keep).await?;
-            size = match began.elapsed() {
-                time if time > STATEMENT_TIME => (size / 2).max(MIN_CHUNK_ROWS),
-                time if time < STATEMENT_TIME / 2 => (size * 2).min(most),
-                _ => size,
-            };
-            if sums[0] != sums[1] || count(&sums[lead]) >= limit {
-                is_covered &= count(&sums[1 - lead]) < limit;
-                // Once the other side needs its own scan, only the keys of this one matter.
-                let sides = match is_covered {
-                    true => {
-                        both(&mut self.databases, pair, |it| it.hashes(range, limit), Hashes::add)
-                            .await?
-                    }
-                    false => hashes_by_key(&mut self.databases, pair, lead, (range, limit)).await?,
-                };
-                if sides[lead].rows >= limit {
-                    replans += 1;
-                    continue;
-                }
-                is_covered &= sides[1 - lead].rows < limit;
-                self.inspect(at, pair, &sides).await?;
-            }
-            self.reports[at].rows += if lead == 0 { count(&sums[0]) } else { 0 };
-            if last.is_none() {
+            self.reports[at].rows += range.rows;
+            if range.is_last {
                 break;
             }
-            (after, replans) = (last, 0);
         }
-        Ok(is_covered)
+        Ok(())
     }
 
     /// Compares a table without a key by grouping its rows into hash buckets and comparing the

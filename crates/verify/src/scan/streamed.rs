@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
+use super::range::MIN_CHUNK_ROWS;
 use super::spill::Spill;
-use super::{Comparison, CopyOptions, MIN_CHUNK_ROWS, Sides};
+use super::{Comparison, CopyOptions, Sides};
 use crate::pair::{Key, Pair, Selection};
 use crate::read::{SCAN_KEYS, lookup_keys};
 use crate::streamed_target::{HashedRow, definition};

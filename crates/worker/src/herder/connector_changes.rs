@@ -133,6 +133,10 @@ impl Herder {
         target: TargetState,
         Admitted { turn: _turn, properties, plan }: Admitted<'_>,
     ) -> Result<(), Refusal> {
+        // The audit of a deleted sink is removed with a delay, and must not pass to a new one.
+        if self.configs().properties(name).is_none() && self.shared.audits.of(name).is_some() {
+            self.store_audit(name, None).await.map_err(Refusal::Log)?;
+        }
         let topic = &self.config.configs_topic;
         let tasks = wanted_tasks(target, &plan);
         let records = config_records::put_connector(topic, name, &properties, target, tasks);

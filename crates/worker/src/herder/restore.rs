@@ -14,7 +14,7 @@ use crate::distributed::LocalAssignment;
 use crate::plan::{Division, PlanCache, Planned, task_plan};
 use crate::plugins::{Plugins, Properties};
 use crate::storage::{
-    ActiveTopics, Cluster, ConfigState, OffsetTopics, Replay, StoredStatuses, TargetState,
+    ActiveTopics, Audits, Cluster, ConfigState, OffsetTopics, Replay, StoredStatuses, TargetState,
     config_records, journal, status_store, topics,
 };
 use crate::task::{Fences, RetentionProbe, Shared};
@@ -44,7 +44,9 @@ pub(crate) async fn restore(
         );
     }
     let active_topics = Arc::new(ActiveTopics::new(&cluster, config));
-    let (book, status_tail) = read_statuses(&cluster, &config.status_topic, &active_topics).await?;
+    let audits = Audits::default();
+    let (book, status_tail) =
+        read_statuses(&cluster, &config.status_topic, &active_topics, &audits).await?;
     let plans = plans(&configs, plugins, config).await;
     let (configs, seen) = watch::channel(configs);
     let assignment = watch::Sender::new(match config.sharing {
@@ -56,6 +58,7 @@ pub(crate) async fn restore(
         offsets: OffsetTopics::open(&cluster, &config.offsets_topic).await?,
         journal: journal(&cluster),
         active_topics,
+        audits,
         worker: config.clone(),
         cluster: cluster.clone(),
         fences: Fences::new(topic, group, seen, assignment.subscribe()),
@@ -148,12 +151,14 @@ async fn read_statuses(
     cluster: &Cluster,
     topic: &str,
     active_topics: &ActiveTopics,
+    audits: &Audits,
 ) -> Result<(StoredStatuses, Replay), KafkaError> {
     let mut book = StoredStatuses::new();
     let mut tail = Replay::open(&cluster.reader, &cluster.admin, topic).await?;
     tail.catch_up(&mut |record| {
         status_store::apply(&mut book, record.key.as_deref(), record.value.as_deref());
         active_topics.apply(record.key.as_deref(), record.value.is_some());
+        audits.apply(record.key.as_deref(), record.value.as_deref());
     })
     .await?;
     Ok((book, tail))

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use highwater_kafka::KafkaError;
+use serde_json::Value;
 use tokio::sync::watch;
 
 use super::Herder;
 use super::restore::{self, wanted_tasks};
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{State, Status};
-use crate::storage::{ConfigState, Effect, Restart, WatermarkWatch, status_store};
+use crate::storage::{Audits, ConfigState, Effect, Restart, WatermarkWatch, status_store};
 use crate::telemetry::LogLevel;
 
 /// Delay before retrying a state topic that could not be read.
@@ -105,8 +106,20 @@ impl Herder {
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
             self.shared.statuses.send_modify(|book| status_store::apply(book, key, value));
             active_topics.apply(key, value.is_some());
+            self.shared.audits.apply(key, value);
         };
         self.status_tail.lock().await.catch_up(&mut each).await
+    }
+
+    /// Writes the state of a sink's audit, or its tombstone, and reads the record back.
+    pub(crate) async fn store_audit(
+        &self,
+        sink: &str,
+        audit: Option<&Value>,
+    ) -> Result<(), KafkaError> {
+        let record = Audits::record(&self.config.status_topic, sink, audit);
+        self.shared.journal.write(vec![record]).await?;
+        self.read_statuses().await
     }
 
     async fn do_one(&self, effect: &Effect) {

@@ -4,6 +4,7 @@
 //! Dependency rule: this module may import `plan`, `distributed` and the modules in lower layers.
 
 mod active_topics;
+mod audits;
 pub(crate) mod clients;
 pub(crate) mod config_records;
 mod config_store;
@@ -20,6 +21,7 @@ pub(crate) mod topics;
 mod trail_scan;
 
 pub(crate) use active_topics::{ActiveTopics, UsedTopics};
+pub(crate) use audits::Audits;
 pub(crate) use clients::{Cluster, TRANSACTION_TIMED_OUT, log_error};
 pub(crate) use config_records::{LOGGER, Mark, Restart, put_fencing};
 pub(crate) use config_store::{ConfigState, Effect};

@@ -17,7 +17,7 @@ use super::retention_probe::RetentionProbe;
 use crate::config::WorkerConfig;
 use crate::distributed::{LocalAssignment, Work};
 use crate::status::{State, Status};
-use crate::storage::{ActiveTopics, Cluster, OffsetTopics, StatusAuthor, StoredStatuses};
+use crate::storage::{ActiveTopics, Audits, Cluster, OffsetTopics, StatusAuthor, StoredStatuses};
 use crate::telemetry::MeterRegistry;
 
 /// Timeout for a write to the status topic. If the write fails, this worker still reports the
@@ -41,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) offsets: OffsetTopics,
     pub(crate) journal: Journal,
     pub(crate) active_topics: Arc<ActiveTopics>,
+    pub(crate) audits: Audits,
     /// The worker's settings.
     pub(crate) worker: WorkerConfig,
     pub(crate) retention_probe: RetentionProbe,

@@ -26,9 +26,16 @@ pub(super) struct Caller {
 
 impl Caller {
     /// Returns the server itself, for the files that its operator has given it.
-    pub(super) fn server(operations: Arc<Operations>, access: &Arc<Access>) -> Self {
+    pub(super) fn own(operations: Arc<Operations>, access: &Arc<Access>) -> Self {
         let session = Session::of_certificate(access, Principal::Server, i64::MAX);
         Self { operations, session, authorization: None }
+    }
+
+    /// Returns the server itself, for work that no request has started. It has no credentials, so
+    /// it can use only the routes that this server answers without forwarding.
+    pub(super) fn server(operations: &Arc<Operations>) -> Option<Self> {
+        let session = Session::of_everybody(&Arc::new(Access::trusted()))?;
+        Some(Self { operations: Arc::clone(operations), session, authorization: None })
     }
 }
 

@@ -1,7 +1,8 @@
 //! The REST routes of the operations on pipelines. `caller` gives an operation the rights of the
 //! request's sender, and `platform` the state that no route exposes. `folder` applies the followed
-//! pipeline files, and the other modules are the routes.
+//! pipeline files, `audit` runs in the background, and the other modules are the routes.
 
+pub(super) mod audit;
 mod caller;
 mod folder;
 mod lifecycle;
@@ -111,7 +112,7 @@ pub(crate) struct OwnClient(Caller);
 
 impl OwnClient {
     pub(super) fn new(operations: Arc<Operations>, access: &Arc<Access>) -> Self {
-        Self(Caller::server(operations, access))
+        Self(Caller::own(operations, access))
     }
 
     /// Returns the REST API with all rights.

@@ -195,7 +195,7 @@ fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Respo
     http_error(status, &code, &what, &remedy)
 }
 
-async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, CommandError> {
+pub(super) async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, CommandError> {
     if worker.summary(name).is_none() {
         let what = format!("Connector {name} not found");
         return Err(CommandError::unchanged(Exit::NotFound, "CONNECTOR_NOT_FOUND", what)
@@ -213,7 +213,7 @@ async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, CommandError>
 }
 
 /// Returns the pipeline that ends in a sink, or the reason why it cannot be verified.
-fn pipeline_of(
+pub(super) fn pipeline_of(
     kinds: &Kinds,
     sink: &str,
     inputs: &SinkInputs,

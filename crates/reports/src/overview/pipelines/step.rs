@@ -30,6 +30,7 @@ fn defect(connector: &ConnectorOverview) -> Option<String> {
         (connector.stale_tables.as_ref().is_some_and(|all| !all.is_empty()), "stale tables"),
         (connector.incomplete_copy == Some(true), "incomplete tables"),
         (connector.dead_letters.as_ref().is_some_and(|count| count != "0"), "dead letters"),
+        (connector.audit.as_ref().is_some_and(|audit| audit.different > 0), "tables that differ"),
     ];
     defects.into_iter().find_map(|(applies, defect)| applies.then(|| defect.to_owned()))
 }

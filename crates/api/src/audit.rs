@@ -1,0 +1,57 @@
+//! The background comparison of a sink's tables with their source.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::open_enum::open_enum;
+
+open_enum! {
+    /// The result of an audit so far.
+    AuditState {
+        /// A difference has been confirmed.
+        Different = "different",
+        /// No difference is known, but not every table has matched.
+        Unchecked = "unchecked",
+        /// Every table matched in its latest comparison.
+        Matched = "matched",
+    }
+}
+
+/// The state of a sink's audit.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AuditOverview {
+    /// The worst result among the tables.
+    pub state: AuditState,
+    /// The result in words.
+    pub sentence: String,
+    /// The reason why nothing is being compared.
+    pub paused: Option<String>,
+    /// The number of tables that matched.
+    pub matched: usize,
+    /// The number of tables that differ.
+    pub different: usize,
+    /// The number of the other tables.
+    pub unchecked: usize,
+    /// The time since which every row of the matched tables has been compared.
+    pub matched_since: Option<String>,
+    /// The first 20 tables that differ, and the first 20 that could not be compared.
+    pub tables: Vec<AuditedTable>,
+}
+
+/// A table that differs, or that could not be compared.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AuditedTable {
+    /// Its name in the source.
+    pub table: String,
+    /// `different` or `unchecked`.
+    pub state: AuditState,
+    /// The difference, or the reason why there is no result.
+    pub what: String,
+    /// The first rows that differ. Their keys are hidden from a user who may not see row data.
+    pub rows: Vec<String>,
+    /// The action that repairs a difference.
+    #[serde(rename = "do")]
+    pub remedy: Option<String>,
+}

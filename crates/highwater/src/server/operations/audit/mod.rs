@@ -1,0 +1,122 @@
+//! Runs the audit of each sink that has `audit.enabled`, and keeps its metrics.
+//!
+//! `auditor` drives the audit of one sink. Every server follows the stored states, so any of them
+//! can answer the overview.
+
+mod auditor;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater_control::cluster::Cluster;
+use highwater_kafka::Bootstrap;
+use highwater_pipeline::audit::ENABLED;
+use highwater_reports::audit_overview;
+use highwater_worker::Worker;
+use jiff::Timestamp;
+use metrics::{Unit, describe_gauge, gauge};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, LocalSet};
+
+use self::auditor::Auditor;
+use super::{Operations, STACK_BYTES};
+
+const TICK: Duration = Duration::from_secs(1);
+
+const TABLES: &str = "highwater_audit_tables";
+const MATCHED_SINCE: &str = "highwater_audit_matched_since_time_seconds";
+
+pub(crate) fn describe_metrics() {
+    describe_gauge!(
+        TABLES,
+        "Tables of an audited sink, by connector and state: matched, different, unchecked"
+    );
+    describe_gauge!(
+        MATCHED_SINCE,
+        Unit::Seconds,
+        "Unix time since which every row of a sink's matched tables has been compared, by connector"
+    );
+}
+
+/// The thread that runs the audits. Dropping the handle ends it.
+pub(crate) struct Audits {
+    stop: oneshot::Sender<()>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl Audits {
+    /// Starts the thread. The routes of `operations` get the server's own rights.
+    pub(in crate::server) fn start(
+        operations: Operations,
+        log: &Bootstrap,
+    ) -> std::io::Result<Self> {
+        let (stop, stopping) = oneshot::channel();
+        let (ending, ended) = oneshot::channel();
+        let (runtime, log) = (Handle::current(), log.clone());
+        // The futures of an operation cannot move between threads.
+        let thread = std::thread::Builder::new().name("audit".to_owned()).stack_size(STACK_BYTES);
+        thread.spawn(move || {
+            runtime.block_on(async {
+                let work = async {
+                    tokio::select! {
+                        biased;
+                        _ = stopping => {}
+                        () = supervise(Arc::new(operations), &log) => {}
+                    }
+                };
+                LocalSet::new().run_until(work).await;
+            });
+            let _ = ending.send(());
+        })?;
+        Ok(Self { stop, ended })
+    }
+
+    /// Abandons the current steps. The next start continues from the stored cursors.
+    pub(in crate::server) async fn stop(self) {
+        drop(self.stop);
+        let _ = self.ended.await;
+    }
+}
+
+async fn supervise(operations: Arc<Operations>, log: &Bootstrap) {
+    let (worker, cluster) = (&operations.worker, Arc::new(Cluster::new(log)));
+    let mut running = BTreeMap::<String, JoinHandle<()>>::new();
+    loop {
+        let wanted = BTreeSet::from_iter(worker.sinks_with(ENABLED));
+        for (sink, task) in running.extract_if(.., |sink, _| !wanted.contains(sink)) {
+            task.abort();
+            set_gauges(&sink, [f64::NAN; 3], f64::NAN);
+        }
+        for sink in &wanted {
+            running.entry(sink.clone()).or_insert_with(|| {
+                tokio::task::spawn_local(Auditor::new(&operations, &cluster, sink).run())
+            });
+            measure(worker, sink);
+        }
+        let ended = worker.audited_sinks().into_iter().filter(|sink| !wanted.contains(sink));
+        for sink in ended.filter(|_| worker.is_auditor(None)) {
+            if let Err(error) = worker.store_audit(&sink, None).await {
+                tracing::warn!(sink, error = error.what, "an audit's state could not be removed");
+            }
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+fn measure(worker: &Worker, sink: &str) {
+    let audit = worker.audit(sink).and_then(|stored| audit_overview(&stored, Timestamp::now()));
+    let audit = audit.unwrap_or_default();
+    let since = audit.matched_since.and_then(|since| since.parse::<Timestamp>().ok());
+    let counts = [audit.matched, audit.different, audit.unchecked].map(|count| count as f64);
+    set_gauges(sink, counts, since.map_or(f64::NAN, |since| since.as_second() as f64));
+}
+
+/// A series that is set to NaN is left out of the metrics.
+fn set_gauges(sink: &str, counts: [f64; 3], matched_since: f64) {
+    for (state, count) in ["matched", "different", "unchecked"].into_iter().zip(counts) {
+        gauge!(TABLES, "connector" => sink.to_owned(), "state" => state).set(count);
+    }
+    gauge!(MATCHED_SINCE, "connector" => sink.to_owned()).set(matched_since);
+}

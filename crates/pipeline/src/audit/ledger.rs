@@ -1,0 +1,337 @@
+//! The stored state of one sink's audit: each table's cursor and result. No I/O.
+//!
+//! Times are Unix milliseconds. A table has matched only if one pass saw each of its rows equal.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use highwater_control::kind::Settings;
+use highwater_control::text::hex;
+use highwater_verify::Cursor;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Schedule;
+use super::schedule::Pace;
+
+/// The limits on the stored keys of differing rows. A pass is held when one is exceeded.
+const MAX_TABLE_ROWS: usize = 200;
+const MAX_ROWS: usize = 1_000;
+const MAX_KEY_BYTES: usize = 1_000;
+
+/// The number of failed or slow attempts in a row after which a table is left until the next pass.
+const MAX_FAILURES: u32 = 3;
+
+/// The state of one sink's audit. It contains the keys of rows.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Ledger {
+    /// A digest of the settings with which the results were found.
+    settings: String,
+    listed_at: Option<i64>,
+    pub(super) tables: BTreeMap<String, Table>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Table {
+    pub(super) outcome: Outcome,
+    pub(super) difference: Option<Difference>,
+    pass: Option<Pass>,
+    /// The end of the last pass. `None` if the next one is due at once.
+    ended_at: Option<i64>,
+    visited_at: i64,
+    failures: u32,
+}
+
+/// The result of a table's last pass, apart from its differences.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Outcome {
+    #[default]
+    Unknown,
+    /// Each row was equal at some moment after this time.
+    MatchedSince(i64),
+    Unchecked(String),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Pass {
+    began_at: i64,
+    /// The columns and the key, without which the cursor has no meaning.
+    definition: String,
+    cursor: Cursor,
+    unsettled: usize,
+    /// Whether the range at the cursor has more differing rows than can be stored. It is compared
+    /// again when the stored ones are equal, or after the interval.
+    is_held: bool,
+}
+
+/// The confirmed differences of a table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Difference {
+    /// The columns that the target lacks. An empty list means the whole table.
+    pub(super) lacking: Option<Vec<String>>,
+    pub(super) key_columns: Vec<String>,
+    pub(super) rows: Vec<Row>,
+    /// Whether rows differ that are not listed. Only a scan can disprove that.
+    pub(super) has_more: bool,
+    pub(super) remedy: String,
+    rechecked_at: i64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RowKind {
+    Missing,
+    Extra,
+    Different,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Row {
+    pub(super) key: Vec<String>,
+    pub(super) kind: RowKind,
+    pub(super) columns: Vec<String>,
+    pub(super) confirmed_at: i64,
+}
+
+/// The result of one range.
+#[derive(Default)]
+pub(super) struct RangeResult {
+    /// The position after the range.
+    pub(super) cursor: Cursor,
+    pub(super) is_last: bool,
+    pub(super) key_columns: Vec<String>,
+    pub(super) confirmed: Vec<Row>,
+    /// The number of rows that kept changing, and were never seen equal.
+    pub(super) unsettled: usize,
+}
+
+/// The next work on a table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Work {
+    /// Read the rows that are known to differ.
+    Recheck,
+    /// Begin or continue a pass.
+    Scan,
+}
+
+/// Also returns true after the clock was set back, which would otherwise delay the audit.
+fn has_elapsed(since: Option<i64>, time: Duration, now: i64) -> bool {
+    since.is_none_or(|since| u128::from(now.abs_diff(since)) >= time.as_millis())
+}
+
+impl Ledger {
+    /// Discards the matches and cursors if the connectors' settings have changed, because the target
+    /// or the compared columns may be different ones. A difference remains until it is disproved.
+    /// Returns true if they have changed.
+    pub fn adopt(&mut self, settings: [&Settings; 2]) -> bool {
+        let matters = |(key, _): &(&String, &String)| {
+            !key.starts_with("audit.") && !key.ends_with(".password")
+        };
+        let relevant = settings.map(|all| all.iter().filter(matters).collect::<Vec<_>>());
+        let settings = hex(digest(&SHA256, json!(relevant).to_string().as_bytes()).as_ref());
+        if self.settings == settings {
+            return false;
+        }
+        self.settings = settings;
+        self.listed_at = None;
+        for table in self.tables.values_mut() {
+            *table = Table { difference: table.difference.take(), ..Table::default() };
+        }
+        true
+    }
+
+    /// Returns true if a step would have something to do.
+    pub fn has_work(&self, schedule: &Schedule, now: i64) -> bool {
+        let Some(pace) = schedule.pace.filter(|_| schedule.hindrance().is_none()) else {
+            return true;
+        };
+        has_elapsed(self.listed_at, pace.interval, now) || self.next(pace, now).is_some()
+    }
+
+    /// Replaces the list of tables, and keeps the state of those that remain.
+    pub(super) fn list(&mut self, names: impl Iterator<Item = String>, now: i64) {
+        let mut former = std::mem::take(&mut self.tables);
+        let entry = |name: String| (name.clone(), former.remove(&name).unwrap_or_default());
+        self.tables = names.map(entry).collect();
+        self.listed_at = Some(now);
+    }
+
+    /// Returns the table that has waited longest, so that a large one does not delay the others.
+    pub(super) fn next(&self, pace: Pace, now: i64) -> Option<(String, Work)> {
+        let due = self.tables.iter().filter_map(|(name, it)| Some((name, it, it.work(pace, now)?)));
+        let (name, _, work) = due.min_by_key(|(_, table, _)| table.visited_at)?;
+        Some((name.clone(), work))
+    }
+
+    pub(super) fn table(&mut self, name: &str) -> &mut Table {
+        self.tables.entry(name.to_owned()).or_default()
+    }
+
+    /// Records a range of the current pass. Returns true if the pass has ended or is held.
+    pub(super) fn note_range(&mut self, name: &str, range: RangeResult, now: i64) -> bool {
+        let others = self.tables.iter().filter(|(other, _)| *other != name);
+        let stored: usize = others.flat_map(|(_, it)| &it.difference).map(|it| it.rows.len()).sum();
+        let room = MAX_ROWS.saturating_sub(stored).min(MAX_TABLE_ROWS);
+        self.table(name).note_range(range, room, now)
+    }
+}
+
+impl Table {
+    fn work(&self, pace: Pace, now: i64) -> Option<Work> {
+        let interval = match &self.difference {
+            Some(it) if it.lacking.is_some() => pace.recheck(),
+            _ => pace.interval,
+        };
+        let is_scan_due = self.pass.as_ref().is_some_and(|pass| !pass.is_held)
+            || has_elapsed(self.ended_at, interval, now);
+        let is_recheck_due = self.difference.as_ref().is_some_and(|it| {
+            // Two rechecks in a row would keep a slow audit from ever continuing its pass.
+            let is_scans_turn = is_scan_due && it.rechecked_at == self.visited_at;
+            !it.rows.is_empty()
+                && !is_scans_turn
+                && has_elapsed(Some(it.rechecked_at), pace.recheck(), now)
+        });
+        is_recheck_due.then_some(Work::Recheck).or(is_scan_due.then_some(Work::Scan))
+    }
+
+    pub(super) const fn visit(&mut self, work: Work, now: i64) {
+        self.visited_at = now;
+        if let (Work::Recheck, Some(difference)) = (work, &mut self.difference) {
+            difference.rechecked_at = now;
+        }
+    }
+
+    /// Returns the cursor of the pass, which begins again if the table's definition has changed.
+    pub(super) fn cursor(&mut self, definition: &str, now: i64) -> Cursor {
+        self.pass.take_if(|pass| pass.definition != definition);
+        // Only a table with all its columns has a definition.
+        self.difference.take_if(|difference| difference.lacking.is_some());
+        let begin = || Pass {
+            began_at: now,
+            definition: definition.to_owned(),
+            cursor: Cursor::default(),
+            unsettled: 0,
+            is_held: false,
+        };
+        self.pass.get_or_insert_with(begin).cursor.clone()
+    }
+
+    /// Makes the next range smaller, without moving the cursor.
+    pub(super) fn shrink_to(&mut self, rows: u64) {
+        if let Some(pass) = &mut self.pass {
+            pass.cursor.shrink_to(rows);
+        }
+    }
+
+    /// Returns the keys of the differing rows. If the table has another key now, they are replaced
+    /// by the knowledge that some rows differ.
+    pub(super) fn known_keys(&mut self, key_columns: &[String]) -> Vec<Vec<String>> {
+        let Some(difference) = &mut self.difference else { return Vec::new() };
+        if difference.key_columns != key_columns {
+            difference.has_more |= !difference.rows.is_empty();
+            difference.rows.clear();
+            difference.key_columns = key_columns.to_vec();
+        }
+        difference.rows.iter().map(|row| row.key.clone()).collect()
+    }
+
+    /// Forgets the rows that are equal again. The table has matched only after a further pass.
+    pub(super) fn note_recheck(&mut self, still_differs: impl Fn(&[String]) -> bool) {
+        let Some(difference) = &mut self.difference else { return };
+        difference.rows.retain(|row| still_differs(&row.key));
+        if difference.rows.is_empty() {
+            self.ended_at = None;
+            self.difference.take_if(|it| !it.has_more && it.lacking.is_none());
+        }
+    }
+
+    fn note_range(&mut self, range: RangeResult, room: usize, now: i64) -> bool {
+        let is_slow = range.cursor.is_smallest() && !range.is_last;
+        let is_stored = range.confirmed.is_empty()
+            || self.confirm(range.key_columns, range.confirmed, room, now);
+        let Some(pass) = &mut self.pass else { return true };
+        let was_held = std::mem::replace(&mut pass.is_held, !is_stored);
+        if !is_stored {
+            self.ended_at = Some(now);
+            return true;
+        }
+        pass.cursor = range.cursor;
+        pass.unsettled += range.unsettled;
+        let Pass { began_at, unsettled, .. } = *pass;
+        if let Some(difference) = &mut self.difference {
+            difference.has_more &= !was_held && !range.is_last;
+            // A complete pass has read every row, so what it has not confirmed no longer differs.
+            difference.rows.retain(|row| !range.is_last || row.confirmed_at >= began_at);
+        }
+        self.difference.take_if(|it| it.rows.is_empty() && !it.has_more);
+        if is_slow {
+            return self.fail("even small ranges take too long; the key may lack an index", now);
+        }
+        self.failures = 0;
+        if !range.is_last {
+            return false;
+        }
+        let outcome = match unsettled {
+            _ if self.difference.is_some() => Outcome::Unknown,
+            0 => Outcome::MatchedSince(began_at),
+            1 => Outcome::Unchecked("1 row kept changing".to_owned()),
+            rows => Outcome::Unchecked(format!("{rows} rows kept changing")),
+        };
+        self.end_pass(outcome, now);
+        true
+    }
+
+    /// Adds rows to the difference. Returns false if there was no room for all of them.
+    fn confirm(&mut self, key_columns: Vec<String>, rows: Vec<Row>, room: usize, now: i64) -> bool {
+        self.known_keys(&key_columns);
+        self.outcome = Outcome::Unknown;
+        // A clock that was set back must not make the rows seem older than their pass.
+        let confirmed_at = self.pass.as_ref().map_or(now, |pass| pass.began_at.max(now));
+        let new = || Difference { key_columns, rechecked_at: now, ..Difference::default() };
+        let difference = self.difference.get_or_insert_with(new);
+        let mut has_room = true;
+        for row in rows {
+            difference.rows.retain(|known| known.key != row.key);
+            let bytes: usize = row.key.iter().chain(&row.columns).map(String::len).sum();
+            if difference.rows.len() < room && bytes <= MAX_KEY_BYTES {
+                difference.rows.push(Row { confirmed_at, ..row });
+            } else {
+                has_room = false;
+            }
+        }
+        difference.has_more |= !has_room;
+        has_room
+    }
+
+    /// Records that the target lacks these columns, or the table, and with them some values.
+    pub(super) fn note_lacking(&mut self, columns: Vec<String>, now: i64) {
+        self.difference = Some(Difference { lacking: Some(columns), ..Difference::default() });
+        self.end_pass(Outcome::Unknown, now);
+    }
+
+    /// Records that the table cannot be compared, so that no difference could ever be cleared.
+    pub(super) fn exempt(&mut self, reason: &str, now: i64) {
+        self.difference = None;
+        self.end_pass(Outcome::Unchecked(reason.to_owned()), now);
+    }
+
+    /// Records a failed attempt. Returns true if the pass has been given up.
+    pub(super) fn fail(&mut self, reason: &str, now: i64) -> bool {
+        self.failures += 1;
+        self.shrink_to(self.pass.as_ref().map_or(0, |pass| pass.cursor.rows() / 8));
+        let is_final = self.failures >= MAX_FAILURES;
+        if is_final {
+            self.end_pass(Outcome::Unchecked(reason.to_owned()), now);
+        }
+        is_final
+    }
+
+    fn end_pass(&mut self, outcome: Outcome, now: i64) {
+        self.outcome = outcome;
+        self.pass = None;
+        self.failures = 0;
+        self.ended_at = Some(now);
+    }
+}

@@ -1,0 +1,21 @@
+//! The audit: `verify` in the background, with a budget and a stored cursor.
+//!
+//! The server calls [`step`] whenever the [`Ledger`] has work and the [`Schedule`] allows it. `step`
+//! does the I/O. `scope` decides which pipelines and tables can be compared, `schedule` when, and
+//! `ledger` what the results mean. `report` describes them.
+
+mod ledger;
+mod report;
+mod schedule;
+mod scope;
+mod step;
+#[cfg(test)]
+mod tests;
+
+pub use ledger::Ledger;
+pub use report::is_worth_storing;
+pub use schedule::{Hindrance, Schedule, Side};
+pub use step::{AuditServer, Observation, step};
+
+/// The SQL sink's setting that turns the audit on.
+pub const ENABLED: &str = "audit.enabled";

@@ -1,0 +1,95 @@
+//! Decides which pipelines and tables are expected to be equal to their source. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_cdc::baseline::{ReadState, SourceTables};
+use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::selection::qualified;
+use highwater_verify::{Listed, TableName};
+
+use super::Hindrance;
+
+/// Fails if the settings make the copy differ on purpose, or if tables are being read.
+pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), Hindrance> {
+    let Pipeline { source, sink, .. } = pipeline;
+    let is_set = |connector: &Connector, key| !connector.setting(key).is_empty();
+    let is_other = |key, value| is_set(sink, key) && sink.setting(key) != value;
+    let begins_at_end = sink.setting("begin") == "now"
+        || sink.setting("consumer.override.auto.offset.reset") == "latest"
+            && sink.setting("begin") != "snapshot";
+    let reads_some = ["snapshot.select.statement.overrides", "snapshot.include.collection.list"]
+        .into_iter()
+        .any(|key| is_set(source, key));
+    let obstacles = [
+        (is_set(source, "transforms") || is_set(sink, "transforms"), "transforms change the rows"),
+        (skips(source, "c") || skips(source, "u"), "the source skips inserts or updates"),
+        (is_other("insert.mode", "upsert"), "the sink's insert.mode is not upsert"),
+        (is_other("primary.key.mode", "record_key"), "the sink chooses its own keys"),
+        (is_other("quote.identifiers", "true"), "the sink changes the case of names"),
+        (begins_at_end || reads_some || !captured.reads_data, "the settings skip existing rows"),
+        (!captured.takes_requests, "the source reads no changes"),
+    ];
+    if let Some((_, reason)) = obstacles.into_iter().find(|(applies, _)| *applies) {
+        return Err(Hindrance::Obstacle(reason.to_owned()));
+    }
+    let is_read = |state: &ReadState| matches!(state, ReadState::Snapshot | ReadState::Baseline);
+    match &captured.tables {
+        Some(tables) if !captured.has_pending_signals && !tables.values().any(is_read) => Ok(()),
+        _ => Err(Hindrance::Waiting("the source is reading tables".to_owned())),
+    }
+}
+
+fn skips(source: &Connector, operation: &str) -> bool {
+    source.list("skipped.operations").any(|skipped| skipped.eq_ignore_ascii_case(operation))
+}
+
+/// Returns true if the settings leave rows in the target that the source no longer has.
+pub(super) fn keeps_rows(Pipeline { source, sink, .. }: &Pipeline) -> bool {
+    let keys = ["delete.enabled", "truncate.enabled", "snapshot.delete.enabled"];
+    skips(source, "d") || skips(source, "t") || keys.iter().any(|key| sink.setting(key) == "false")
+}
+
+/// Returns the `selected` tables that the source really captures, which an unpublished table is not.
+/// A partitioned table remains only with all its partitions, because its copy lacks the others' rows.
+pub(super) fn captured_tables(
+    selected: Vec<Listed>,
+    all: &[Listed],
+    captured: &BTreeMap<String, ReadState>,
+) -> Vec<Listed> {
+    let is_captured = |table: &&Listed| {
+        table.ancestors.iter().chain([&table.name]).any(|it| captured.contains_key(&qualified(it)))
+    };
+    let leaves = selected.iter().filter(|table| !table.is_partitioned).filter(is_captured);
+    let leaves: BTreeSet<_> = leaves.map(|table| table.name.clone()).collect();
+    let (mut with_rows, mut incomplete) = (BTreeSet::new(), BTreeSet::new());
+    for leaf in all.iter().filter(|table| !table.is_partitioned) {
+        let parents = if leaves.contains(&leaf.name) { &mut with_rows } else { &mut incomplete };
+        parents.extend(&leaf.ancestors);
+    }
+    let is_kept = |Listed { name, .. }: &Listed| {
+        leaves.contains(name) || with_rows.contains(name) && !incomplete.contains(name)
+    };
+    selected.into_iter().filter(is_kept).collect()
+}
+
+/// Returns the tables that cannot be compared, with the reason. A partition and its partitioned
+/// table share the reason, because either may be the one that is compared.
+pub(super) fn exemptions(
+    tables: &[Listed],
+    captured: &BTreeMap<String, ReadState>,
+    partly_published: &[TableName],
+) -> BTreeMap<TableName, &'static str> {
+    let reason = |name: &TableName| match captured.get(&qualified(name)) {
+        Some(ReadState::Stale) => Some("the source reports it as stale"),
+        _ if partly_published.contains(name) => Some("the publication filters its rows or columns"),
+        _ => None,
+    };
+    let mut exempt = BTreeMap::new();
+    for table in tables {
+        let lineage = table.ancestors.iter().chain([&table.name]);
+        if let Some(reason) = lineage.clone().find_map(reason) {
+            exempt.extend(lineage.map(|name| (name.clone(), reason)));
+        }
+    }
+    exempt
+}

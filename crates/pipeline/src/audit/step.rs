@@ -1,0 +1,464 @@
+//! One step of the audit: it connects, compares ranges for a short time, and disconnects.
+//!
+//! A row is confirmed to differ only if the target keeps the same wrong value while it passes
+//! several barriers, and the table's definition is still the same afterwards.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, SystemTime};
+
+use highwater_cdc::baseline::SourceTables;
+use highwater_connector::text::row_data;
+use highwater_control::connector::Pipeline;
+use highwater_control::error::CommandError;
+use highwater_control::host::Host;
+use highwater_control::kind::{Settings, Verifier, setting};
+use highwater_control::selection::qualified;
+use highwater_control::server::Server;
+use highwater_control::text::cut;
+use highwater_verify::{
+    Cause, CopiedTable, CopyOptions, Database, DifferenceKind, Engine, Error, JudgedRow, Listed,
+    Matching, Suspects, TableName, TablePair,
+};
+
+use super::ledger::{RangeResult, Row, RowKind, Work};
+use super::schedule::{Pace, Reads};
+use super::{Hindrance, Ledger, Schedule, Side, scope};
+use crate::verify::StoredPipeline;
+use crate::verify::advice::advice;
+use crate::waiting::catch_up::{self, SHORT_POLL_INTERVAL};
+
+/// The limit of each statement. It also ends a wait for a lock.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The busy time after which a step begins no further range, unless connecting took longer.
+const STEP_TIME: Duration = Duration::from_millis(250);
+/// The busy time of a step after which changing rows get only the least number of reads.
+const REREAD_TIME: Duration = Duration::from_secs(2);
+/// The most that a barrier counts as busy time. It is mostly a wait, after a check of the catalog.
+const BARRIER_COST: Duration = Duration::from_millis(50);
+/// The time within which the source must reach a barrier, and the target the end of the trail.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of barriers through which a wrong value must last.
+const BARRIERS: usize = 3;
+const MAX_BARRIERS: usize = 5;
+
+/// A range with more unequal rows than this is compared again in parts of `SMALL_RANGE` rows.
+const MAX_SUSPECTS: usize = 1_000;
+const SMALL_RANGE: u64 = 250;
+
+/// These limits let the state of an audit fit into one record.
+const MAX_TABLES: usize = 5_000;
+const MAX_ERROR_WIDTH: usize = 200;
+
+/// A pipeline at one moment.
+pub struct Observation {
+    /// The connectors.
+    pub pipeline: StoredPipeline,
+    /// The settings of the source and of the sink, with their defaults and secrets.
+    pub settings: [Settings; 2],
+    /// The tables that the source captures.
+    pub captured: SourceTables,
+}
+
+/// The server's view of one audited sink.
+pub trait AuditServer {
+    /// Returns the REST API, with the server's own rights.
+    fn api(&self) -> &dyn Server;
+
+    /// Returns the limits for destinations.
+    fn host(&self) -> &Host;
+
+    /// Fails unless both connectors run without lag.
+    fn check_running(&self) -> Result<(), Hindrance>;
+
+    /// Removes the connectors' secrets from a message.
+    fn redact(&self, text: &str) -> String;
+
+    /// Reads the pipeline's settings and state from the log.
+    fn observe(&self) -> impl Future<Output = Result<Observation, Hindrance>>;
+
+    /// Returns the end offset of a trail.
+    fn trail_end(&self, trail: &str) -> impl Future<Output = Result<u64, CommandError>>;
+
+    /// Returns true if the target has confirmed every record of the trail before `end`.
+    fn has_confirmed(
+        &self,
+        trail: &str,
+        end: u64,
+    ) -> impl Future<Output = Result<bool, CommandError>>;
+}
+
+/// Does the work that is due, records its results in `ledger`, and schedules the next step.
+pub async fn step(server: &impl AuditServer, ledger: &mut Ledger, schedule: &mut Schedule) {
+    let mut meter = Meter { began: Instant::now(), idle: Duration::ZERO };
+    let hindrance = run(server, ledger, schedule, &mut meter).await.err().map(|it| match it {
+        Hindrance::Login(side, what) => Hindrance::Login(side, quoted(server, &what)),
+        Hindrance::Failed(what) => Hindrance::Failed(quoted(server, &what)),
+        other => other,
+    });
+    if matches!(hindrance, Some(Hindrance::Obstacle(_))) {
+        ledger.tables.clear();
+    }
+    schedule.note_step(meter.busy(), hindrance, Instant::now());
+}
+
+/// Prepares a database's message for the status. It may quote a row.
+fn quoted(server: &impl AuditServer, what: &str) -> String {
+    row_data(cut(server.redact(what), MAX_ERROR_WIDTH))
+}
+
+fn now() -> i64 {
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Measures the time for which a step keeps the databases busy.
+struct Meter {
+    began: Instant,
+    idle: Duration,
+}
+
+impl Meter {
+    fn busy(&self) -> Duration {
+        self.began.elapsed().saturating_sub(self.idle)
+    }
+
+    /// Awaits work that does not use the databases, apart from at most `cost`.
+    async fn wait<T>(&mut self, cost: Duration, work: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let result = work.await;
+        self.idle += began.elapsed().saturating_sub(cost);
+        result
+    }
+}
+
+async fn in_time<T>(work: impl Future<Output = Result<T, Hindrance>>) -> Result<T, Hindrance> {
+    let late = |_| Err(Hindrance::Waiting("the target is behind its source".to_owned()));
+    tokio::time::timeout(CATCH_UP_TIMEOUT, work).await.unwrap_or_else(late)
+}
+
+/// Waits until the target has the whole trail, and at least the records before `offset`.
+async fn caught_up(server: &impl AuditServer, offset: u64) -> Result<Observation, Hindrance> {
+    server.check_running()?;
+    let seen = server.observe().await?;
+    let pipeline = seen.connectors();
+    scope::admit(&pipeline, &seen.captured)?;
+    // The end is read after the source's state, so it covers every snapshot that has finished.
+    let trail = pipeline.trail();
+    let end = server.trail_end(&trail).await?.max(offset);
+    while !server.has_confirmed(&trail, end).await? {
+        tokio::time::sleep(SHORT_POLL_INTERVAL).await;
+        server.check_running()?;
+    }
+    Ok(seen)
+}
+
+impl Observation {
+    fn connectors(&self) -> Pipeline {
+        self.pipeline.connectors(self.settings.each_ref())
+    }
+}
+
+async fn run(
+    server: &impl AuditServer,
+    ledger: &mut Ledger,
+    schedule: &mut Schedule,
+    meter: &mut Meter,
+) -> Result<(), Hindrance> {
+    let seen = meter.wait(Duration::ZERO, in_time(caught_up(server, 0))).await?;
+    let pace = *schedule.pace.insert(Pace::of(&seen.settings[1]));
+    let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
+    let unsupported = || Hindrance::Obstacle("the target is not a database".to_owned());
+    let address = verifier.address().ok_or_else(unsupported)?;
+    // A MySQL session can read every captured database.
+    let Some(source) = seen.pipeline.addresses(&seen.settings[0])?.into_iter().next() else {
+        ledger.list(std::iter::empty(), now());
+        return Ok(());
+    };
+    schedule.allow_logins(&seen.settings)?;
+    let mut failed = |side: Side, error: Error| {
+        if error.cause != Cause::Login {
+            return Hindrance::from(error);
+        }
+        schedule.note_rejection(side, &seen.settings[side as usize], &error.what);
+        Hindrance::Login(side, error.what)
+    };
+    let source = Database::connect(&source, "source", STATEMENT_TIMEOUT).await;
+    let source = source.map_err(|error| failed(Side::Source, error))?;
+    let target = Database::connect(address, "target", STATEMENT_TIMEOUT).await;
+    let mut target = target.map_err(|error| failed(Side::Sink, error))?;
+    if verifier.is_cut_over(&mut target, &source.name, seen.pipeline.names().sink).await {
+        return Err(Hindrance::Obstacle("the target has been cut over".to_owned()));
+    }
+    let pipeline = seen.connectors();
+    let mut step = Step { server, meter, verifier, pipeline, seen, databases: [source, target] };
+    step.work(ledger, pace).await
+}
+
+/// The tables to compare, by their names in the source.
+struct Plan {
+    all: Vec<Listed>,
+    options: CopyOptions,
+    tables: BTreeMap<String, CopiedTable>,
+    exemptions: BTreeMap<TableName, &'static str>,
+}
+
+/// The reason why the work on a table has ended early.
+enum Interruption {
+    /// A statement has failed.
+    Table(Error),
+    Step(Hindrance),
+}
+
+impl From<Error> for Interruption {
+    fn from(error: Error) -> Self {
+        match error.cause {
+            Cause::Connection | Cause::Login => Self::Step(error.into()),
+            _ => Self::Table(error),
+        }
+    }
+}
+
+impl From<Hindrance> for Interruption {
+    fn from(hindrance: Hindrance) -> Self {
+        Self::Step(hindrance)
+    }
+}
+
+struct Step<'a, S> {
+    server: &'a S,
+    meter: &'a mut Meter,
+    verifier: Box<dyn Verifier>,
+    pipeline: Pipeline,
+    /// The state at the last barrier.
+    seen: Observation,
+    databases: [Database; 2],
+}
+
+impl<S: AuditServer> Step<'_, S> {
+    async fn work(&mut self, ledger: &mut Ledger, pace: Pace) -> Result<(), Hindrance> {
+        let plan = self.plan().await?;
+        if plan.tables.len() > MAX_TABLES {
+            return Err(Hindrance::Obstacle(format!("there are more than {MAX_TABLES} tables")));
+        }
+        ledger.list(plan.tables.keys().cloned(), now());
+        let until = self.meter.busy() + self.meter.busy().max(STEP_TIME);
+        while self.meter.busy() < until
+            && let Some((name, work)) = ledger.next(pace, now())
+            && let Some(table) = plan.tables.get(&name)
+        {
+            ledger.table(&name).visit(work, now());
+            let result = self.compare(&plan, table, ledger, work, until).await;
+            let entry = ledger.table(&name);
+            if let Some(difference) = &mut entry.difference {
+                let report = difference.as_report(table.source(), table.target());
+                difference.remedy = advice(&self.pipeline, &plan.all, &[&report]).text;
+            }
+            match result {
+                Ok(()) => {}
+                Err(Interruption::Step(hindrance)) => return Err(hindrance),
+                // A migration may be the cause, so the next step lists the tables again.
+                Err(Interruption::Table(error)) => {
+                    entry.fail(&quoted(self.server, &error.what), now());
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn plan(&mut self) -> Result<Plan, Hindrance> {
+        let source = &mut self.databases[0];
+        let all = source.tables().await?;
+        let mut options = CopyOptions::default();
+        let publication = setting(&self.seen.settings[0], "publication.name");
+        let partly_published = match source.engine {
+            Engine::Postgres => source.partly_published(publication).await?,
+            Engine::MySql => Vec::new(),
+        };
+        let (stored, api) = (&self.seen.pipeline, self.server.api());
+        let selected =
+            stored.select(api, &*self.verifier, &self.pipeline, &all, &mut options).await?;
+        let captured = self.seen.captured.tables.clone().unwrap_or_default();
+        let selected = scope::captured_tables(selected, &all, &captured);
+        let mut exemptions = scope::exemptions(&selected, &captured, &partly_published);
+        let tables = CopiedTable::list(&mut self.databases, &selected, &options).await?;
+        let mut writers = BTreeMap::new();
+        for table in &tables {
+            if let Some(other) = writers.insert(table.target(), table.source()) {
+                let reason = "its copy also has the rows of another table";
+                exemptions.extend([other, table.source()].map(|name| (name.clone(), reason)));
+            }
+        }
+        let tables = tables.into_iter().map(|table| (qualified(table.source()), table)).collect();
+        Ok(Plan { all, options, tables, exemptions })
+    }
+
+    async fn compare(
+        &mut self,
+        plan: &Plan,
+        table: &CopiedTable,
+        ledger: &mut Ledger,
+        work: Work,
+        until: Duration,
+    ) -> Result<(), Interruption> {
+        let name = qualified(table.source());
+        let entry = ledger.table(&name);
+        if let Some(reason) = plan.exemptions.get(table.source()) {
+            entry.exempt(reason, now());
+            return Ok(());
+        }
+        match table.matching(&mut self.databases, &plan.options).await? {
+            Matching::Comparable(pair) if work == Work::Recheck => {
+                let mut suspects = Suspects::new(entry.known_keys(&pair.key_columns()));
+                self.reread(&pair, &mut suspects).await?;
+                entry.note_recheck(|key| suspects.contains(key));
+            }
+            Matching::Comparable(pair) => self.scan(&name, &pair, ledger, until).await?,
+            Matching::Lacking { columns, has_values: true } => {
+                let known = entry.difference.as_ref().and_then(|it| it.lacking.as_ref());
+                if known != Some(&columns) {
+                    self.confirm_lacking(&name, &columns).await?;
+                }
+                entry.note_lacking(columns, now());
+            }
+            Matching::Lacking { .. } => {
+                entry.exempt(
+                    "the target lacks the table or a column, which has no values yet",
+                    now(),
+                );
+            }
+            _ => entry.exempt("it has no usable key", now()),
+        }
+        Ok(())
+    }
+
+    /// Compares ranges until the pass or the step ends.
+    async fn scan(
+        &mut self,
+        name: &str,
+        pair: &TablePair,
+        ledger: &mut Ledger,
+        until: Duration,
+    ) -> Result<(), Interruption> {
+        let (definition, allows_extra) = (pair.definition(), scope::keeps_rows(&self.pipeline));
+        loop {
+            let mut cursor = ledger.table(name).cursor(&definition, now());
+            let is_large = cursor.rows() > SMALL_RANGE;
+            let range = pair.next_range(&mut self.databases, &mut cursor, allows_extra).await?;
+            let mut suspects = Suspects::new(range.keys);
+            // Equal values can have different checksums, as floats do across engines.
+            pair.reread(&mut self.databases, &mut suspects).await?;
+            if is_large && suspects.len() > MAX_SUSPECTS {
+                ledger.table(name).shrink_to(SMALL_RANGE);
+                continue;
+            }
+            let mut judged = self.settle(pair, suspects).await?;
+            judged.retain(|row| !allows_extra || row.kind != DifferenceKind::Extra);
+            let total = judged.len();
+            let confirmed: Vec<_> = judged.into_iter().filter_map(confirmed_row).collect();
+            if !confirmed.is_empty() {
+                match self.current_matching(name).await? {
+                    Some(Matching::Comparable(it)) if it.definition() == definition => {}
+                    _ => return Err(migrating()),
+                }
+            }
+            let result = RangeResult {
+                cursor,
+                is_last: range.is_last,
+                key_columns: pair.key_columns(),
+                unsettled: total - confirmed.len(),
+                confirmed,
+            };
+            if ledger.note_range(name, result, now()) || self.meter.busy() >= until {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the rows that do not become equal while the target passes barriers.
+    async fn settle(
+        &mut self,
+        pair: &TablePair,
+        mut suspects: Suspects,
+    ) -> Result<Vec<JudgedRow>, Interruption> {
+        // Most rows are only on their way, and need no barrier.
+        self.reread(pair, &mut suspects).await?;
+        let mut barriers = Vec::new();
+        while !suspects.is_empty() {
+            barriers.push(Instant::now());
+            self.pass_barrier().await?;
+            self.reread(pair, &mut suspects).await?;
+            let Some(since) = barriers.iter().nth_back(BARRIERS - 1) else { continue };
+            let judged = pair.judge(&suspects, *since);
+            let is_decided = judged.iter().all(|row| row.kind != DifferenceKind::Unsettled);
+            if is_decided || barriers.len() >= MAX_BARRIERS {
+                return Ok(judged);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    async fn reread(&mut self, pair: &TablePair, suspects: &mut Suspects) -> Result<(), Error> {
+        let mut reads = Reads::default();
+        loop {
+            let is_changing = pair.reread(&mut self.databases, suspects).await?;
+            let pause = reads.pause_after(is_changing, self.meter.busy() < REREAD_TIME);
+            let Some(pause) = pause.filter(|_| !suspects.is_empty()) else { return Ok(()) };
+            self.meter.wait(Duration::ZERO, tokio::time::sleep(pause)).await;
+        }
+    }
+
+    /// Waits until the target has every change that the source has committed so far.
+    async fn pass_barrier(&mut self) -> Result<(), Hindrance> {
+        let (server, source) = (self.server, &self.pipeline.source.name);
+        server.check_running()?;
+        let barrier = async { Ok(catch_up::barrier(server.api(), source).await?.offset) };
+        let offset = self.meter.wait(BARRIER_COST, in_time(barrier)).await?;
+        let seen = self.meter.wait(Duration::ZERO, in_time(caught_up(server, offset))).await?;
+        if seen.settings != self.seen.settings {
+            return Err(Hindrance::Waiting("the settings have changed".to_owned()));
+        }
+        self.seen = seen;
+        Ok(())
+    }
+
+    /// Matches a table again. A barrier makes the source notice migrations, which may have renamed
+    /// the table or a hidden column.
+    async fn current_matching(&mut self, name: &str) -> Result<Option<Matching>, Interruption> {
+        let plan = self.plan().await?;
+        let table = plan.tables.get(name).filter(|it| !plan.exemptions.contains_key(it.source()));
+        let Some(table) = table else { return Ok(None) };
+        Ok(Some(table.matching(&mut self.databases, &plan.options).await?))
+    }
+
+    /// Fails unless the target lacks the same columns after each of several barriers.
+    async fn confirm_lacking(
+        &mut self,
+        name: &str,
+        lacking: &[String],
+    ) -> Result<(), Interruption> {
+        for _ in 0..BARRIERS {
+            self.pass_barrier().await?;
+            match self.current_matching(name).await? {
+                Some(Matching::Lacking { columns, has_values: true }) if columns == lacking => {}
+                _ => return Err(migrating()),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn migrating() -> Interruption {
+    Hindrance::Waiting("a table is being altered".to_owned()).into()
+}
+
+fn confirmed_row(JudgedRow { key, kind, columns, .. }: JudgedRow) -> Option<Row> {
+    let kind = match kind {
+        DifferenceKind::Missing => RowKind::Missing,
+        DifferenceKind::Extra => RowKind::Extra,
+        DifferenceKind::Different => RowKind::Different,
+        DifferenceKind::Unsettled => return None,
+    };
+    Some(Row { key, kind, columns, confirmed_at: 0 })
+}

@@ -1,0 +1,206 @@
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use highwater_api::audit::AuditState::{Different, Matched, Unchecked};
+use highwater_cdc::baseline::{ReadState, SourceTables};
+use highwater_connector::text::hide_row_data;
+use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::kind::Settings;
+use highwater_verify::{Cursor, Listed, TableName};
+use serde_json::{Value, json};
+
+use super::ledger::{RangeResult, Row, RowKind, Work};
+use super::schedule::{Pace, Reads};
+use super::{Hindrance, Ledger, Schedule, Side, scope};
+
+const PACE: Pace = Pace { percent: 1, interval: Duration::from_hours(1) };
+const MINUTE: i64 = 60_000;
+
+fn ledger(tables: &[&str]) -> Ledger {
+    let mut ledger = Ledger::default();
+    ledger.list(tables.iter().map(|name| (*name).to_owned()), 0);
+    ledger
+}
+
+fn range(keys: std::ops::Range<u32>, is_last: bool) -> RangeResult {
+    let row = |key: u32| Row {
+        key: vec![key.to_string()],
+        kind: RowKind::Missing,
+        columns: Vec::new(),
+        confirmed_at: 0,
+    };
+    let confirmed = keys.map(row).collect();
+    RangeResult { is_last, key_columns: vec!["id".to_owned()], confirmed, ..Default::default() }
+}
+
+fn scan(ledger: &mut Ledger, table: &str, range: RangeResult, now: i64) -> bool {
+    ledger.table(table).visit(Work::Scan, now);
+    ledger.table(table).cursor("definition", now);
+    ledger.note_range(table, range, now)
+}
+
+fn settings(key: &str, value: &str) -> Settings {
+    [(key.to_owned(), value.to_owned())].into()
+}
+
+#[test]
+fn a_table_has_matched_only_after_a_whole_pass_and_since_its_start() {
+    assert_eq!(ledger(&[]).overview().state, Unchecked);
+    let mut ledger = ledger(&["a", "b"]);
+    assert!(!scan(&mut ledger, "a", range(0..0, false), 1_000));
+    assert_eq!(ledger.next(PACE, 2_000), Some(("b".to_owned(), Work::Scan)));
+    assert!(scan(&mut ledger, "b", range(0..0, true), 2_000));
+    assert_eq!((ledger.overview().state, ledger.overview().matched), (Unchecked, 1));
+    let mut ledger: Ledger = serde_json::from_value(json!(ledger)).unwrap();
+    scan(&mut ledger, "a", range(0..0, true), 3_000);
+    assert_eq!(ledger.overview().state, Matched);
+    assert_eq!(ledger.overview().matched_since.as_deref(), Some("1970-01-01T00:00:01.000Z"));
+    assert_eq!(ledger.next(PACE, 59 * MINUTE), None);
+    assert!(ledger.next(PACE, 61 * MINUTE).is_some());
+}
+
+#[test]
+fn unsettled_rows_slow_ranges_and_failures_void_a_match() {
+    let mut smallest = Cursor::default();
+    smallest.shrink_to(0);
+    let causes: [&dyn Fn(&mut Ledger) -> bool; 3] = [
+        &|it| scan(it, "a", RangeResult { unsettled: 1, ..range(0..0, true) }, 9),
+        &|it| scan(it, "a", RangeResult { cursor: smallest.clone(), ..range(0..0, false) }, 9),
+        &|it| it.table("a").fail("timeout", 9),
+    ];
+    for cause in causes {
+        let mut ledger = ledger(&["a"]);
+        scan(&mut ledger, "a", range(0..0, true), 1);
+        assert!((0..3).any(|_| cause(&mut ledger)));
+        let overview = ledger.overview();
+        assert_eq!((overview.state, overview.tables.len()), (Unchecked, 1));
+        assert_eq!(ledger.next(PACE, 10), None);
+    }
+}
+
+#[test]
+fn a_difference_lasts_until_its_rows_are_equal() {
+    let mut ledger = ledger(&["a"]);
+    scan(&mut ledger, "a", range(7..9, true), 1);
+    assert_eq!(hide_row_data(&ledger.overview().tables[0].rows[0]), "missing [row data hidden]");
+    assert_eq!(ledger.next(PACE, 2), None);
+    assert_eq!(ledger.next(PACE, 2 * MINUTE), Some(("a".to_owned(), Work::Recheck)));
+    assert!((0..3).any(|_| ledger.table("a").fail("timeout", 3)));
+    ledger.table("a").note_recheck(|key| key == ["7"]);
+    assert_eq!(ledger.overview().tables[0].what, "rows differ: 1 missing");
+    ledger.table("a").note_recheck(|_| false);
+    assert_eq!(ledger.overview().state, Unchecked);
+    assert_eq!(ledger.next(PACE, 4), Some(("a".to_owned(), Work::Scan)));
+}
+
+#[test]
+fn a_range_with_too_many_differences_is_held_until_it_matches() {
+    let mut ledger = ledger(&["a"]);
+    assert!(scan(&mut ledger, "a", range(0..500, false), 1));
+    assert_eq!(ledger.overview().tables[0].what, "rows differ: 200 missing, and more");
+    assert_eq!(ledger.next(PACE, 2), None);
+    ledger.table("a").note_recheck(|_| false);
+    assert_eq!(ledger.overview().state, Different);
+    assert_eq!(ledger.next(PACE, 2), Some(("a".to_owned(), Work::Scan)));
+    scan(&mut ledger, "a", range(0..0, false), 3);
+    assert_eq!(ledger.overview().state, Unchecked);
+}
+
+#[test]
+fn other_settings_void_matches_but_not_differences() {
+    let (mut ledger, none) = (ledger(&["a", "b"]), Settings::new());
+    ledger.adopt([&none, &none]);
+    scan(&mut ledger, "a", range(0..0, true), 1);
+    scan(&mut ledger, "b", range(0..1, true), 1);
+    assert!(
+        !ledger.adopt([&settings("database.password", "x"), &settings("audit.interval.ms", "1")])
+    );
+    assert!(ledger.adopt([&none, &settings("connection.url", "other")]));
+    assert_eq!((ledger.overview().matched, ledger.overview().different), (0, 1));
+}
+
+#[test]
+fn the_rest_after_a_step_keeps_the_budget() {
+    let (mut schedule, now) = (Schedule::default(), Instant::now());
+    let failed = Some(Hindrance::Failed(String::new()));
+    for (percent, hindrance, seconds) in [
+        (1, None, 99),
+        (50, None, 1),
+        (1, failed.clone(), 99),
+        (50, failed.clone(), 30),
+        (50, failed, 60),
+    ] {
+        schedule.pace = Some(Pace { percent, ..PACE });
+        schedule.note_step(Duration::from_secs(1), hindrance, now);
+        let end = now + Duration::from_secs(seconds);
+        assert!(schedule.allows_step(end) && !schedule.allows_step(end - Duration::from_millis(1)));
+    }
+}
+
+#[test]
+fn a_rejected_login_waits_for_another_secret_or_a_restart_of_its_connector() {
+    let logins = |source: &str, sink: &str| [source, sink].map(|it| settings("password", it));
+    let mut schedule = Schedule::default();
+    schedule.note_rejection(Side::Source, &settings("password", "a"), "no");
+    schedule.note_restart(Side::Sink);
+    assert!(schedule.allow_logins(&logins("a", "b")).is_err());
+    assert!(schedule.allow_logins(&logins("b", "b")).is_ok());
+    schedule.note_rejection(Side::Sink, &settings("password", "b"), "no");
+    assert!(schedule.allow_logins(&logins("c", "b")).is_err());
+    schedule.note_restart(Side::Sink);
+    assert!(schedule.allow_logins(&logins("c", "b")).is_ok());
+}
+
+#[test]
+fn only_a_changing_row_is_read_often() {
+    let count = |is_changing, has_budget| {
+        let mut reads = Reads::default();
+        1 + std::iter::from_fn(|| reads.pause_after(is_changing, has_budget)).count()
+    };
+    assert_eq!([count(false, true), count(true, true), count(true, false)], [4, 40, 4]);
+}
+
+#[test]
+fn intended_differences_and_running_copies_are_not_compared() {
+    let admit = |source: Value, sink: Value, state: ReadState| {
+        let pipeline = Pipeline::new(Connector::new("a", source), Connector::new("b", sink));
+        let tables = Some([("s.t".to_owned(), state)].into());
+        let captured =
+            SourceTables { tables, reads_data: true, takes_requests: true, ..Default::default() };
+        scope::admit(&pipeline, &captured).map(|()| scope::keeps_rows(&pipeline))
+    };
+    let idle = |source, sink| admit(source, sink, ReadState::Idle);
+    assert_eq!(idle(json!({ "skipped.operations": "none" }), json!({})), Ok(false));
+    assert_eq!(idle(json!({ "skipped.operations": "d" }), json!({})), Ok(true));
+    assert_eq!(idle(json!({}), json!({ "delete.enabled": "false" })), Ok(true));
+    for sink in [
+        json!({ "transforms": "t" }),
+        json!({ "begin": "now" }),
+        json!({ "insert.mode": "insert" }),
+    ] {
+        assert!(matches!(idle(json!({}), sink), Err(Hindrance::Obstacle(_))));
+    }
+    assert!(matches!(admit(json!({}), json!({}), ReadState::Snapshot), Err(Hindrance::Waiting(_))));
+}
+
+#[test]
+fn a_partitioned_table_is_compared_whole_only_if_all_partitions_are_captured() {
+    let name = |table: &str| TableName { schema: "s".to_owned(), table: table.to_owned() };
+    let all = ["root", "a", "b", "plain"].map(|table| Listed {
+        name: name(table),
+        is_partitioned: table == "root",
+        ancestors: (table.len() == 1).then(|| name("root")).into_iter().collect(),
+    });
+    for (captured, expected) in [("a b", "root a b"), ("root", "root a b"), ("a plain", "a plain")]
+    {
+        let captured: BTreeMap<_, _> =
+            captured.split(' ').map(|table| (format!("s.{table}"), ReadState::Idle)).collect();
+        let kept = scope::captured_tables(all.to_vec(), &all, &captured);
+        assert_eq!(
+            kept.iter().map(|it| it.name.table.as_str()).collect::<Vec<_>>().join(" "),
+            expected
+        );
+    }
+    let stale = [("s.a".to_owned(), ReadState::Stale)].into();
+    assert!(scope::exemptions(&all, &stale, &[]).keys().eq([&name("a"), &name("root")]));
+}

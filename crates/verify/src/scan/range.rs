@@ -1,0 +1,127 @@
+//! Compares the checksums of a table with a key, one range at a time.
+
+use std::time::{Duration, Instant};
+
+use highwater_database::Fields;
+use serde::{Deserialize, Serialize};
+
+use crate::pair::{Key, Pair, Selection};
+use crate::read::{Hashes, both, count, hashes_by_key, texts};
+use crate::{Database, Error};
+
+const FIRST_CHUNK_ROWS: u64 = 1_000;
+pub(super) const MIN_CHUNK_ROWS: u64 = 10;
+/// The maximum number of times that a key range's bounds are chosen again because rows were
+/// inserted into the range.
+const MAX_REPLANS: u32 = 8;
+
+/// The limits to which the size of a range adapts.
+#[derive(Clone, Copy)]
+pub(crate) struct RangeLimits {
+    pub(crate) rows: u64,
+    pub(crate) statement_time: Duration,
+}
+
+/// The position of a table's scan. It contains a row's key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Cursor {
+    /// Whether the ranges follow the target's key order. That second scan is needed only if the
+    /// first one left rows of the target unread.
+    is_target_leading: bool,
+    /// Whether a range had too many rows in the database that does not lead.
+    has_unread: bool,
+    after: Option<Key>,
+    rows: u64,
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self { is_target_leading: false, has_unread: false, after: None, rows: FIRST_CHUNK_ROWS }
+    }
+}
+
+/// The result of one range.
+pub(crate) struct Range {
+    /// The number of source rows that no earlier range has counted.
+    pub(crate) rows: u64,
+    /// The hashes of the rows, if the checksums differ.
+    pub(crate) hashes: Option<[Hashes; 2]>,
+    pub(crate) is_last: bool,
+}
+
+impl Cursor {
+    /// Returns the number of rows in the next range.
+    pub const fn rows(&self) -> u64 {
+        self.rows
+    }
+
+    /// Returns true if the ranges cannot shrink any further.
+    pub const fn is_smallest(&self) -> bool {
+        self.rows <= MIN_CHUNK_ROWS
+    }
+
+    /// Makes the next range no larger than this.
+    pub fn shrink_to(&mut self, rows: u64) {
+        self.rows = self.rows.min(rows).max(MIN_CHUNK_ROWS);
+    }
+
+    /// Compares the next range, and moves past it.
+    pub(crate) async fn advance(
+        &mut self,
+        databases: &mut [Database; 2],
+        pair: &Pair,
+        limits: RangeLimits,
+    ) -> Result<Range, Error> {
+        let lead = usize::from(self.is_target_leading);
+        self.shrink_to(limits.rows);
+        for replans in 0..=MAX_REPLANS {
+            let sql = pair.sides[lead].boundary(self.after.as_ref(), self.rows);
+            let last = databases[lead].rows(&sql).await?.pop();
+            if last.is_some() && last == self.after {
+                break;
+            }
+            let after = self.after.clone();
+            let range = Selection::Range(after.as_ref(), last.as_ref());
+            let (began, limit) = (Instant::now(), self.rows << (replans + 1));
+            let keep = |sum: &mut Vec<String>, row: Fields| *sum = texts(&row);
+            let sums = both(databases, pair, |it| it.checksum(range, limit), keep).await?;
+            self.adapt(began.elapsed(), limits);
+            let mut hashes = None;
+            if sums[0] != sums[1] || count(&sums[lead]) >= limit {
+                self.has_unread |= count(&sums[1 - lead]) >= limit;
+                // Once the other side needs its own scan, only the keys of this one matter.
+                let sides = match self.has_unread {
+                    false => both(databases, pair, |it| it.hashes(range, limit), Hashes::add).await,
+                    true => hashes_by_key(databases, pair, lead, (range, limit)).await,
+                }?;
+                if sides[lead].rows >= limit {
+                    continue;
+                }
+                self.has_unread |= sides[1 - lead].rows >= limit;
+                hashes = Some(sides);
+            }
+            let rows = if lead == 0 { count(&sums[0]) } else { 0 };
+            return Ok(Range { rows, hashes, is_last: self.move_past(last) });
+        }
+        Err(databases[lead].session.unusable("the key does not divide the table into ranges"))
+    }
+
+    fn adapt(&mut self, took: Duration, limits: RangeLimits) {
+        if took > limits.statement_time {
+            self.shrink_to(self.rows / 2);
+        } else if took < limits.statement_time / 2 {
+            self.rows *= 2;
+            self.shrink_to(limits.rows);
+        }
+    }
+
+    /// Returns true if the scan has ended.
+    fn move_past(&mut self, last: Option<Key>) -> bool {
+        self.after = last;
+        if self.after.is_none() && self.has_unread && !self.is_target_leading {
+            *self = Self { is_target_leading: true, has_unread: true, ..Self::default() };
+            return false;
+        }
+        self.after.is_none()
+    }
+}

@@ -1,0 +1,242 @@
+//! The parts of a comparison as separate short steps, for a caller that spreads them over time and
+//! knows the lag of the replication. Nothing here waits, and a session can be replaced between steps.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use crate::form::digest;
+use crate::pair::{Key, Pair};
+use crate::partitions::{self, Subject};
+use crate::read::{differing_keys, look_up, lookup_keys};
+use crate::scan::RangeLimits;
+use crate::suspect::{Observation, Suspect};
+use crate::{CopyOptions, Cursor, Database, DifferenceKind, Error, Listed, TableName};
+
+const LIMITS: RangeLimits =
+    RangeLimits { rows: 10_000, statement_time: Duration::from_millis(100) };
+
+/// The number of rows in which values are sought that the target has no place for.
+const SAMPLE_ROWS: u64 = 10_000;
+
+/// A source table and the name of its copy.
+pub struct CopiedTable {
+    subject: Subject,
+    target: TableName,
+}
+
+/// The result of matching the definitions of a table and its copy.
+#[non_exhaustive]
+pub enum Matching {
+    /// The rows can be compared range by range.
+    Comparable(TablePair),
+    /// No unique key without NULL is among the compared columns.
+    NoKey,
+    /// The target lacks the table or some columns.
+    Lacking {
+        /// The missing columns. Empty if the table is missing.
+        columns: Vec<String>,
+        /// Whether the source was seen to have values for them.
+        has_values: bool,
+    },
+}
+
+impl CopiedTable {
+    /// Pairs the selected tables with their copies, as [`crate::compare_copy`] does.
+    ///
+    /// # Errors
+    /// If a statement fails.
+    pub async fn list(
+        [source, target]: &mut [Database; 2],
+        tables: &[Listed],
+        options: &CopyOptions,
+    ) -> Result<Vec<Self>, Error> {
+        let names = target.target_names(source, options.base.table_format.as_deref()).await?;
+        let subjects = partitions::subjects(target, &names, tables).await?;
+        Ok(subjects
+            .into_iter()
+            .map(|it| Self { target: names.of(&it.name), subject: it })
+            .collect())
+    }
+
+    /// Returns the table's name in the source.
+    pub const fn source(&self) -> &TableName {
+        &self.subject.name
+    }
+
+    /// Returns the table's name in the target.
+    pub const fn target(&self) -> &TableName {
+        &self.target
+    }
+
+    /// Reads both definitions, and matches their columns.
+    ///
+    /// # Errors
+    /// If a statement fails, or the source no longer has the table.
+    pub async fn matching(
+        &self,
+        [source, target]: &mut [Database; 2],
+        options: &CopyOptions,
+    ) -> Result<Matching, Error> {
+        let own = self.subject.describe(source).await?;
+        let Some(copy) = target.describe(&self.target).await? else {
+            let rows = source.rows(&format!("SELECT 1 FROM {} t LIMIT 1", own.from)).await?;
+            return Ok(Matching::Lacking { columns: Vec::new(), has_values: !rows.is_empty() });
+        };
+        let pair = options.pair(self.source(), &own, &copy);
+        if !pair.missing_columns.is_empty() {
+            let names: Vec<_> =
+                pair.missing_columns.iter().map(|it| own.engine.quoted(it)).collect();
+            let sql = format!(
+                "SELECT 1 FROM (SELECT {} FROM {} t LIMIT {SAMPLE_ROWS}) s WHERE {} IS NOT NULL LIMIT 1",
+                names.join(", "),
+                own.from,
+                names.join(" IS NOT NULL OR ")
+            );
+            let has_values = !source.rows(&sql).await?.is_empty();
+            return Ok(Matching::Lacking { columns: pair.missing_columns, has_values });
+        }
+        let has_null_key = match pair.sides[1].null_key() {
+            Some(sql) => !target.rows(&sql).await?.is_empty(),
+            None => false,
+        };
+        Ok(match has_null_key || pair.sides[0].key.is_empty() {
+            true => Matching::NoKey,
+            false => Matching::Comparable(TablePair(Box::new(pair))),
+        })
+    }
+}
+
+/// A table and its copy, with matched columns and a key.
+pub struct TablePair(Box<Pair>);
+
+/// The keys of one range whose rows were not equal when they were read.
+#[non_exhaustive]
+pub struct ComparedRange {
+    /// The keys, as the texts of their columns.
+    pub keys: Vec<Vec<String>>,
+    /// Whether the table has no further range.
+    pub is_last: bool,
+}
+
+impl TablePair {
+    /// Returns a text that changes with the compared columns, their types and the key.
+    pub fn definition(&self) -> String {
+        let statements = self.0.sides.each_ref().map(|side| side.details(&[]));
+        format!("{:016x}", digest(statements))
+    }
+
+    /// Returns the names of the key's columns.
+    pub fn key_columns(&self) -> Vec<String> {
+        self.0.sides[0].label_columns().into_iter().map(|(it, _)| it.name.clone()).collect()
+    }
+
+    /// Compares the range at `cursor`, and moves the cursor past it. If `allows_extra` is true, rows
+    /// that only the target has are ignored.
+    ///
+    /// # Errors
+    /// If a statement fails.
+    pub async fn next_range(
+        &self,
+        databases: &mut [Database; 2],
+        cursor: &mut Cursor,
+        allows_extra: bool,
+    ) -> Result<ComparedRange, Error> {
+        let range = cursor.advance(databases, &self.0, LIMITS).await?;
+        let keys = range.hashes.map(|sides| {
+            let mut keys = differing_keys(&sides);
+            keys.retain(|key| !allows_extra || sides[0].sums.contains_key(key));
+            keys
+        });
+        Ok(ComparedRange { keys: keys.unwrap_or_default(), is_last: range.is_last })
+    }
+
+    /// Reads the suspected rows from both databases, and forgets those that are equal. Returns true
+    /// if the source has a new version of a remaining row.
+    ///
+    /// # Errors
+    /// If a statement fails.
+    pub async fn reread(
+        &self,
+        databases: &mut [Database; 2],
+        Suspects(suspects): &mut Suspects,
+    ) -> Result<bool, Error> {
+        let (keys, mut is_changing) = (suspects.keys().cloned().collect::<Vec<_>>(), false);
+        for keys in keys.chunks(lookup_keys(&self.0)) {
+            for (key, rows) in keys.iter().zip(look_up(databases, &self.0, keys).await?) {
+                match suspects.get_mut(key).map(|it| it.observe(rows, Instant::now())) {
+                    Some(Observation::Equal) => drop(suspects.remove(key)),
+                    seen => is_changing |= seen == Some(Observation::Changing),
+                }
+            }
+        }
+        Ok(is_changing)
+    }
+
+    /// Judges each remaining row. It differs only if the target has had the same wrong value in
+    /// every read since `since`; otherwise it is unsettled.
+    pub fn judge(&self, Suspects(suspects): &Suspects, since: Instant) -> Vec<JudgedRow> {
+        let judged = |(key, suspect): (&Key, &Suspect)| {
+            let (kind, columns) = suspect.verdict(Duration::ZERO, since);
+            let columns = columns.iter().map(|at| self.0.sides[0].columns[*at].0.name.clone());
+            JudgedRow { key: key.clone(), kind, columns: columns.collect() }
+        };
+        suspects.iter().map(judged).collect()
+    }
+}
+
+/// Rows that have not been seen equal yet.
+pub struct Suspects(BTreeMap<Key, Suspect>);
+
+impl Suspects {
+    /// Begins to watch these keys.
+    pub fn new(keys: impl IntoIterator<Item = Vec<String>>) -> Self {
+        Self(keys.into_iter().map(|key| (key, Suspect::default())).collect())
+    }
+
+    /// Returns the number of rows.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns true if every row was seen equal.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns true if the row with this key was not seen equal.
+    pub fn contains(&self, key: &[String]) -> bool {
+        self.0.contains_key(key)
+    }
+}
+
+/// A row that was never seen equal.
+#[non_exhaustive]
+pub struct JudgedRow {
+    /// The texts of its key columns.
+    pub key: Vec<String>,
+    /// The kind of difference.
+    pub kind: DifferenceKind,
+    /// The columns that differ.
+    pub columns: Vec<String>,
+}
+
+impl Database {
+    /// Lists the tables of which a PostgreSQL publication has only some rows or columns.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn partly_published(&mut self, publication: &str) -> Result<Vec<TableName>, Error> {
+        // Releases before 15 lack both columns.
+        let sql = format!(
+            "SELECT nspname, relname FROM pg_publication p JOIN pg_publication_rel r ON prpubid = p.oid
+             JOIN pg_class c ON c.oid = prrelid JOIN pg_namespace n ON n.oid = relnamespace
+             WHERE pubname = {} AND COALESCE(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL",
+            self.engine.literal(publication)
+        );
+        let name = |row: Vec<String>| {
+            let [schema, table] = row.try_into().ok()?;
+            Some(TableName { schema, table })
+        };
+        Ok(self.rows(&sql).await?.into_iter().filter_map(name).collect())
+    }
+}

@@ -1,0 +1,63 @@
+//! The worker's part in the audit of sinks: it stores the state, and says which server does the work.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_connector::ConnectorError;
+use serde_json::Value;
+
+use crate::Worker;
+use crate::distributed::Work;
+use crate::storage::log_error;
+
+impl Worker {
+    /// Returns the settings that a connector was given, without defaults. They contain secrets.
+    pub fn given_settings(&self, name: &str) -> Option<BTreeMap<String, String>> {
+        self.herder.properties(name).ok()
+    }
+
+    /// Returns the sinks for which a setting is `true`.
+    pub fn sinks_with(&self, key: &str) -> Vec<String> {
+        let is_set = |name: &String| {
+            // Only a valid plan has the values of references.
+            let value = match self.herder.plan(name) {
+                Ok(plan) => plan.sink().and_then(|sink| sink.given.get(key).cloned()),
+                Err(_) => self.given_settings(name).and_then(|mut given| given.remove(key)),
+            };
+            value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        };
+        self.herder.names().into_iter().filter(is_set).collect()
+    }
+
+    /// Returns true on exactly one server of a stable group: the one with the first task of
+    /// `source`, which can ask it for a barrier, or the leader if there is no such task.
+    pub fn is_auditor(&self, source: Option<&str>) -> bool {
+        let source = source.filter(|name| self.herder.configs().task_count(name) > 0);
+        match source {
+            Some(name) => self.herder.assignment().has(&Work::Task(name.to_owned(), 0)),
+            None => self.herder.leads(),
+        }
+    }
+
+    /// Returns the stored state of a sink's audit.
+    pub fn audit(&self, sink: &str) -> Option<Arc<Value>> {
+        self.herder.shared.audits.of(sink)
+    }
+
+    /// Returns the names under which audits are stored.
+    pub fn audited_sinks(&self) -> Vec<String> {
+        self.herder.shared.audits.sinks()
+    }
+
+    /// Stores the state of a sink's audit, or removes it.
+    ///
+    /// # Errors
+    /// The log cannot be written or read.
+    pub async fn store_audit(
+        &self,
+        sink: &str,
+        audit: Option<&Value>,
+    ) -> Result<(), ConnectorError> {
+        Box::pin(self.herder.store_audit(sink, audit)).await.map_err(|error| log_error(&error))
+    }
+}
