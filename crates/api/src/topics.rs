@@ -187,6 +187,9 @@ pub struct DescribedTable {
     pub version: u32,
     /// The number of columns.
     pub columns: usize,
+    /// The names of the columns that records have.
+    #[serde(default)]
+    pub column_names: Vec<String>,
     /// The key columns.
     pub key: Vec<String>,
     /// The excluded, masked and truncated columns.

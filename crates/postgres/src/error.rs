@@ -21,6 +21,18 @@ pub(crate) fn drop_statement(slot: &str) -> String {
     format!("SELECT pg_drop_replication_slot({})", standard_literal(slot))
 }
 
+/// Returns the error for a key column that a rule excludes or masks.
+pub(crate) fn hidden_key(table: &impl std::fmt::Display, column: &str) -> ConnectorError {
+    ConnectorError::stop(
+        code::CONFIG,
+        ErrorKind::Configuration,
+        format!(
+            "key column {column} of {table} is excluded or masked, but keys are written to the log"
+        ),
+        "remove this column from column.exclude.list and the masks, or exclude the table from capture",
+    )
+}
+
 /// Stable error codes, one for each condition.
 pub mod code {
     pub use highwater_database::postgres::code::*;

@@ -311,6 +311,7 @@ fn newest_descriptions(all: Vec<TableDescription>) -> Vec<DescribedTable> {
             table: table.table.clone(),
             version: table.version,
             columns: table.columns.len(),
+            column_names: table.columns.iter().map(|column| column.name.clone()).collect(),
             key: table.key_columns().map(String::from).collect(),
             hidden_columns: table.identity.hidden.iter().map(|it| it.name.clone()).collect()
         })

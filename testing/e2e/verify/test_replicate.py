@@ -94,8 +94,8 @@ class Replicate(ReplicateTest):
         wait_until("the snapshot ends", lambda: "streaming" in str(self.server.rest("GET", offsets)))
         self.assertIn("captures other tables", self.replicate(source, target, "--tables other", exit_code=3))
         printed = self.replicate(source, target)
-        self.assertEqual(self.shell(f"highwater topic read {source.name}").count("snapshot_end"), 4)
-        self.assertIn("not copied", printed)
+        self.assertEqual(self.shell(f"highwater topic read {source.name}").count("snapshot_end"), 2)
+        self.assertIn("public.keyless is not captured", printed)
         self.paste("Verify", printed, "--recheck 0s --tables orders,other")
 
     def wait_for_recreation(self, source):

@@ -41,3 +41,25 @@ class SecondCommand(ReplicateTest):
         self.source.run("INSERT INTO orders VALUES (3, 'third order')")
         self.catch_up()
         self.assertEqual(self.target.run("SELECT id FROM orders ORDER BY id").split(), ["1", "2", "3"])
+
+    def test_a_new_replica_never_gets_a_column_that_the_trail_still_has(self):
+        for engine in "postgres", "mysql":
+            self.source, self.target = Schema.create(engine), Schema.create(engine)
+            self.source.run(SHOP)
+            self.shell(f"XDG_STATE_HOME={self.folder} highwater capture {self.source.url()} --count 6")
+            self.addCleanup(self.paste, "Remove", self.catch_up("--exclude-columns users.card"))
+            self.assertRegex(self.target.run("SELECT * FROM users"), "^(?!.*CARD).*PIN-1")
+            # The stream's consumers skip both tables' second snapshots.
+            headers = self.shell(f"kcat -C -e -q -b {self.server.kafka} -t {self.source.name} -f %h")
+            self.assertEqual(headers.count("hw.baseline"), 6)
+
+    def test_a_changed_source_names_its_destinations(self):
+        self.start("postgres")
+        sink = f"sink {self.source.name}-sink"
+        self.assertIn("key column id", self.replicate(self.source, self.target, "--exclude-columns users.id", 1))
+        printed = self.catch_up("--exclude-columns card")
+        self.assertRegex(printed, rf"excluding \*\.card, for .*{sink}")
+        self.target.run(printed[printed.index("UPDATE ") :].splitlines()[0])
+        self.assertRegex(self.target.run("SELECT * FROM users"), "^(?!.*CARD).*PIN-1")
+        printed = self.catch_up("--set table.exclude.list=public.orders")
+        self.assertRegex(printed, f"no longer updating public.orders, for .*{sink}")

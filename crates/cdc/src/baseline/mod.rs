@@ -63,4 +63,13 @@ pub trait Baselines: Send + Sync {
     /// # Errors
     /// When the log cannot be read up to that offset.
     async fn resume(&self, topic: &str, until: i64) -> Result<Filter, ConnectorError>;
+
+    /// Returns the offset before which the trail may hold tables, columns or values that its source
+    /// hides today. [`Self::start`] never starts a consumer there (rule R12).
+    ///
+    /// # Errors
+    /// When the log cannot be read.
+    async fn hidden_before(&self, _topic: &str) -> Result<i64, ConnectorError> {
+        Ok(0)
+    }
 }

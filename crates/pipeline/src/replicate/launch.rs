@@ -16,6 +16,9 @@ use crate::source::plan::Plan;
 use crate::source::start_connector;
 use crate::waiting::catch_up;
 
+const BEGIN: &str = "begin";
+const SNAPSHOT: &str = "snapshot";
+
 /// A pipeline whose configurations have been checked. Every step can be repeated after an interruption.
 pub(super) struct Launch<'a> {
     pub(super) api: &'a dyn Server,
@@ -31,6 +34,9 @@ pub(super) struct Created {
     /// Whether the source connector has run before.
     has_history: bool,
     pub(super) is_sink_new: bool,
+    /// Whether the new sink starts from the trail's snapshots, or from a baseline that no other
+    /// reader receives (rules R12 and U8).
+    begins_at_snapshots: bool,
 }
 
 impl Launch<'_> {
@@ -62,19 +68,43 @@ impl Launch<'_> {
             ));
         }
         let is_stopped = api.get(&path(sink, "/status")).await?["connector"]["state"] == "STOPPED";
-        let is_sink_new =
-            draft.stored_sink.is_none() || is_stopped && !has_offset(api, sink).await?;
-        Ok(Created { has_history, is_sink_new })
+        let is_unused = is_stopped && !has_offset(api, sink).await?;
+        let is_sink_new = draft.stored_sink.is_none() || is_unused;
+        // The offset of a deleted sink, or the operator's own choice, would override the snapshots.
+        let begins_at_snapshots = has_history
+            && is_unused
+            && self.has_rows()
+            && draft.sink_config[BEGIN].as_str().is_none_or(|begin| begin == SNAPSHOT);
+        if begins_at_snapshots {
+            let config = self.sink_config(true);
+            api.call(Method::PUT, &path(sink, "/config"), Some(&config)).await?;
+        }
+        Ok(Created { has_history, is_sink_new, begins_at_snapshots })
+    }
+
+    /// Returns true if the source delivers the existing rows of at least one table.
+    fn has_rows(&self) -> bool {
+        let Draft { source_config, tables, .. } = self.draft;
+        has_snapshot_rows(source_config) && tables.as_ref().is_none_or(|tables| !tables.is_empty())
+    }
+
+    fn sink_config(&self, begins_at_snapshots: bool) -> Value {
+        let mut config = self.draft.sink_config.clone();
+        if begins_at_snapshots {
+            config[BEGIN] = SNAPSHOT.into();
+        }
+        config
     }
 
     /// Starts both connectors.
     pub(super) async fn start(&self, created: Created) -> Result<(), CommandError> {
         let Self { api, plan, draft, .. } = *self;
-        let Draft { source_config, sink_config, .. } = draft;
-        let tables = draft.tables.as_deref();
+        let source_config = &draft.source_config;
+        let sink_config = &self.sink_config(created.begins_at_snapshots);
         let kept = |error| self.with_removal(error);
         let old_source = draft.stored_source.as_ref().or(Some(source_config));
-        let old_sink = draft.stored_sink.as_ref().or(Some(sink_config));
+        let old_sink = draft.stored_sink.as_ref().filter(|_| !created.begins_at_snapshots);
+        let old_sink = old_sink.or(Some(sink_config));
         let source_settings = (source_config, plan.key(PASSWORD));
         let mut source = Box::pin(start_connector(
             api,
@@ -103,18 +133,19 @@ impl Launch<'_> {
                 return source.and(sink).map_err(kept);
             }
         }
-        if created.has_history
-            && created.is_sink_new
-            && has_snapshot_rows(source_config)
-            && tables.is_none_or(|tables| !tables.is_empty())
-        {
-            self.snapshot_again(tables).await.map_err(kept)?;
+        if created.begins_at_snapshots {
+            api.operator().note(&format!(
+                "connector {} has run before; the new target starts from a snapshot of each table",
+                plan.name
+            ));
+        } else if created.has_history && created.is_sink_new && self.has_rows() {
+            self.snapshot_again(draft.tables.as_deref()).await.map_err(kept)?;
         }
         sink.await.map_err(kept)
     }
 
-    /// Requests a new snapshot from an existing source connector, to fill the target of a new sink.
-    /// This is needed because retention may have deleted the initial snapshot's records.
+    /// Requests a new snapshot from an existing source connector, to fill the target of a new sink
+    /// that does not choose its start. All readers receive this snapshot.
     async fn snapshot_again(&self, tables: Option<&[Listed]>) -> Result<(), CommandError> {
         let (api, name) = (self.api, &self.plan.name);
         api.operator().note(&format!(

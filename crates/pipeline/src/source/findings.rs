@@ -16,8 +16,6 @@ pub(super) struct Review {
     pub(super) findings: Vec<Value>,
     /// Whether some checks did not finish.
     pub(super) is_busy: bool,
-    /// Whether the request excludes further columns.
-    pub(super) has_new_exclusions: bool,
 }
 
 impl Review {
@@ -55,7 +53,7 @@ impl Review {
         if plan.given.contains_key(tables_key) {
             findings.iter_mut().for_each(|finding| name_tables_flag(finding, tables_key));
         }
-        Ok(Self { findings, is_busy, has_new_exclusions })
+        Ok(Self { findings, is_busy })
     }
 
     /// Returns the step that follows the findings' own remedies.

@@ -2,7 +2,9 @@
 //!
 //! `plan` derives its configuration from a request, and `findings` judges the server's checks of it.
 //! `lists` keeps what an earlier run has hidden, and `sharing` what other readers need.
+//! `consequences` reports what a change means for them.
 
+mod consequences;
 mod findings;
 pub(crate) mod lists;
 pub(crate) mod plan;
@@ -16,19 +18,19 @@ use std::collections::HashSet;
 use highwater_connector::SourceKind;
 use highwater_control::connector::PASSWORD;
 use highwater_control::error::CommandError;
-use highwater_control::operator::{Event, Operator};
+use highwater_control::operator::Event;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::server::Server;
 use highwater_control::server::configs::{self, changed_keys};
 use highwater_control::server::findings::prerequisites;
 use highwater_control::server::status::{doing, failure, warnings};
 use highwater_control::server::watch::{Watch, resume};
-use highwater_control::text::{plain, safe};
+use highwater_control::text::plain;
 use http::Method;
 use serde_json::{Value, json};
 
 use self::findings::{Review, is_login_refused};
-use self::plan::{EXCLUDED_COLUMNS, Plan, exclusions};
+use self::plan::{EXCLUDED_COLUMNS, Plan};
 
 pub use plan::SourceRequest;
 
@@ -74,38 +76,10 @@ pub(crate) async fn checked_config(
         operator.report(Event::Findings(&review.findings));
         let next = if needs_password { with_password } else { review.next_step(kind) };
         prerequisites(&review.findings, next)?;
-        if review.has_new_exclusions && stored.is_some() {
-            operator.warn("values that were captured before this exclusion stay in the trail and in its targets");
-        }
         if let Some(stored) = stored {
-            report_exclusions(operator, plan, stored, &config);
+            Box::pin(consequences::report(api, plan, stored, &config)).await;
         }
         return Ok(config);
-    }
-}
-
-/// Reports the columns that a request reveals, and those that stay hidden although it omits them.
-fn report_exclusions(operator: &dyn Operator, plan: &Plan, stored: &Value, config: &Value) {
-    let [before, after] = [stored, config].map(|it| it.as_object().map_or("", exclusions));
-    let revealed = lists::difference(before, after);
-    if !revealed.is_empty() {
-        operator.warn(&format!(
-            "no longer excluding {}, for every destination of {}",
-            lists::names(&revealed),
-            plan.name
-        ));
-    }
-    // This is no error, because an interrupted command must be repeatable.
-    for column in plan.revealed.iter().filter(|it| !revealed.iter().any(|entry| it.is_entry(entry)))
-    {
-        operator.warn(&format!("{} is not an entry of the excluded columns", safe(&column.name)));
-    }
-    let kept = lists::difference(after, exclusions(&plan.given));
-    if (plan.excludes_columns || !plan.revealed.is_empty()) && !kept.is_empty() {
-        operator.note(&format!(
-            "Still excluded: {}. To capture one again, add --reveal-columns NAME.",
-            lists::names(&kept)
-        ));
     }
 }
 

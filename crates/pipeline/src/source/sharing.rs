@@ -1,12 +1,13 @@
 //! Keeps a command from silently taking tables away from the other readers of its source.
 
-use highwater_api::overview::{ServerOverview, StepKind};
+use highwater_api::overview::{ServerOverview, Step, StepKind};
 use highwater_cdc::filter::NameFilter;
 use highwater_connector::{name_parts, name_pattern, patterns};
 use highwater_control::error::CommandError;
 use highwater_control::kind::name_taken;
 use highwater_control::server::tables::described_tables;
 use highwater_control::server::{Server, fetch};
+use highwater_control::text::safe;
 use serde_json::{Value, json};
 
 use crate::source::lists;
@@ -20,16 +21,30 @@ async fn has_other_readers(
     stream: Option<&str>,
     sink: Option<&str>,
 ) -> bool {
-    let overview = fetch::<ServerOverview>(api, "/highwater/v1/overview/granted").await;
-    let Some(overview) = overview.ok().filter(|it| it.pipelines_complete) else { return true };
-    let own = overview.pipelines.iter().find(|it| it.sources.iter().any(|step| step.name == name));
-    own.is_none_or(|pipeline| {
-        pipeline.readers.iter().any(|reader| match reader.kind {
+    readers(api, name).await.is_none_or(|readers| {
+        readers.iter().any(|reader| match reader.kind {
             StepKind::Stream => Some(&*reader.name) != stream,
             StepKind::Sink => Some(&*reader.name) != sink,
             _ => true,
         })
     })
+}
+
+/// Returns the readers of the source connector `name`, if the overview shows all of them.
+pub(super) async fn readers(api: &dyn Server, name: &str) -> Option<Vec<Step>> {
+    let overview = fetch::<ServerOverview>(api, "/highwater/v1/overview/granted").await;
+    let mut pipelines = overview.ok().filter(|it| it.pipelines_complete)?.pipelines.into_iter();
+    Some(pipelines.find(|it| it.sources.iter().any(|step| step.name == name))?.readers)
+}
+
+/// Names the destinations of the source connector `name`, as far as its `readers` are known.
+pub(super) fn destinations(name: &str, readers: Option<&[Step]>) -> String {
+    let readers = readers.into_iter().flatten();
+    let named: Vec<_> = readers.map(|it| format!("{} {}", it.kind.as_str(), it.name)).collect();
+    match named.is_empty() {
+        true => format!("every destination of {name}"),
+        false => format!("every destination of {name}: {}", safe(named.join(", "))),
+    }
 }
 
 /// Warns if the new tables of a replication also apply to other readers.

@@ -36,6 +36,10 @@ impl<'a> Goal<'a> {
         api: &dyn Server,
         names: Connectors<'_>,
     ) -> Result<u64, CommandError> {
+        // A baseline that is requested later would lie after the barrier, and not be waited for.
+        while through_outage(async || awaits_snapshots(api, names).await).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         loop {
             let end = self.trail_end(api, names).await?;
             catch_up::confirmed(api, names.sink, end).await?;
@@ -104,6 +108,19 @@ impl<'a> Goal<'a> {
         let offset = catch_up::sink_offset(api, names.sink).await?;
         self.copies.check(api, names, source.as_mut(), offset).await
     }
+}
+
+/// Returns true if a sink with `begin=snapshot` has not found its snapshots yet.
+async fn awaits_snapshots(api: &dyn Server, names: Connectors<'_>) -> Result<bool, CommandError> {
+    if catch_up::sink_offset(api, names.sink).await?.is_some()
+        || api.get(&path(names.sink, "/config")).await?["begin"] != "snapshot"
+    {
+        return Ok(false);
+    }
+    for name in [names.source, names.sink] {
+        failure(name, &api.get(&path(name, "/status")).await?, RETRY).map_or(Ok(()), Err)?;
+    }
+    Ok(true)
 }
 
 /// Returns the first entry about a table that the sink selects. Other tables do not concern its target.

@@ -77,7 +77,9 @@ async fn findings(
     );
     findings.extend(preflight::server_warnings(settings, &capacity));
     if is_ready {
-        findings.extend(preflight::warnings(settings, &plan.applied(settings, &inventory)));
+        let published = plan.applied(settings, &inventory);
+        findings.extend(preflight::hidden_keys(settings, &published));
+        findings.extend(preflight::warnings(settings, &published));
     }
     Ok(findings)
 }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_cdc::schema::{ColumnSchema, LogicalType};
 use highwater_connector::{Finding, Severity};
 
 use super::identity::PUBLISH_GENERATED;
-use crate::error::code;
+use crate::error::{code, hidden_key};
 use crate::inventory::{Attribute, Inventory, Table};
 use crate::name::{list, quoted, rule_names};
 use crate::pgoutput::ReplicaIdentity;
@@ -63,6 +64,26 @@ pub(super) fn problems(
     };
     let is_insert_only = settings.skipped.update && settings.skipped.delete;
     inventory.captured().filter(move |_| !is_insert_only).filter_map(problem).take(10)
+}
+
+/// Reports the key columns that a rule excludes or masks. The task stops at such a table's first row.
+pub(crate) fn hidden_keys(settings: &Settings, inventory: &Inventory) -> Vec<Finding> {
+    let rules = &settings.options.columns;
+    let finding = |table: &Table| {
+        let names = rule_names(&table.name, &inventory.ancestors(table));
+        let mut key = own_key(table);
+        // Records have no key if a part of it is not published.
+        if key.iter().any(|column| !inventory.publishes(table, column)) {
+            key.clear();
+        }
+        key.extend(chosen_key(settings, inventory, table));
+        let hidden = key.into_iter().find(|column| {
+            let column = ColumnSchema::new(&column.name, LogicalType::Text, true);
+            names.iter().any(|name| rules.hides(name, &column))
+        })?;
+        Some(Finding::from_error(&hidden_key(&table.name, &hidden.name)))
+    };
+    inventory.outputs().filter(|_| !rules.is_empty()).filter_map(finding).take(10).collect()
 }
 
 /// Returns the columns of a table's key.

@@ -27,6 +27,7 @@ use crate::inventory::{Inventory, Publication, Table};
 use crate::name::{TableName, list, quoted};
 use crate::pgoutput::ReplicaIdentity;
 use crate::settings::{Settings, Skipped};
+pub(crate) use keys::hidden_keys;
 use plan::Plan;
 
 /// The server's settings and free slots.

@@ -12,7 +12,7 @@ use super::column_default::default_text;
 use super::column_type::{ColumnFacts, MONEY, source_text_type};
 use super::labels::EnumType;
 use super::partition::Place;
-use crate::error::code;
+use crate::error::{code, hidden_key};
 use crate::name::{TableName, rule_names};
 use crate::pgoutput::{Relation, ReplicaIdentity};
 use crate::schema::lineage::Lineage;
@@ -177,7 +177,7 @@ impl Table {
             |it: &&ColumnSchema| names.iter().chain(&related).any(|name| rules.hides(name, it));
         let keys = key.iter().chain(&row_key).map(|at| &schema.columns()[*at]);
         if let Some(column) = keys.filter(|it| !is_uncovered(it)).find(is_hidden) {
-            return Err(hidden_key(&name, column));
+            return Err(hidden_key(&name, &column.name));
         }
         let identity = relation.iter().flat_map(|it| &it.columns).map(|it| it.key).collect();
         let money = |(at, column): (usize, &ColumnSchema)| {
@@ -317,17 +317,5 @@ fn unsupported_key(table: &TableName, column: &Column, facts: &TableFacts) -> Co
              be produced"
         ),
         "exclude the table from capture",
-    )
-}
-
-fn hidden_key(table: &TableName, column: &ColumnSchema) -> ConnectorError {
-    ConnectorError::stop(
-        code::CONFIG,
-        ErrorKind::Configuration,
-        format!(
-            "key column {} of {table} is excluded or masked, but keys are written to the log",
-            column.name
-        ),
-        "remove this column from column.exclude.list and the masks, or exclude the table from capture",
     )
 }

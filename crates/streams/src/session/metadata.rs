@@ -48,6 +48,9 @@ pub(crate) fn stream(context: &StreamContext, begin: &Beginning) -> Value {
     if begin.requested == "earliest" && begin.offset > 0 {
         record["begin"]["history"] = json!("incomplete");
     }
+    if begin.has_hidden_values {
+        record["begin"]["hidden_values"] = json!(true);
+    }
     if encoding.omit_null_column_values {
         record["omits_nulls"] = json!(true);
     }

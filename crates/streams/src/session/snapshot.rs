@@ -20,6 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum time for one search of the trail. A later request continues the search.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum time for which a connection waits to learn whether its history has hidden values.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// One connection's access to the snapshots in its trail.
 #[derive(Clone, Copy)]
 pub(super) struct Snapshots<'a> {
@@ -62,6 +65,14 @@ impl Snapshots<'_> {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns true if the records from `offset` on are known to predate the source's selection.
+    /// The answer is only a warning, so a failure does not reject the connection.
+    pub(super) async fn has_hidden_values(&self, offset: i64) -> bool {
+        let Ok(baselines) = self.baselines() else { return false };
+        let hidden = timeout(WARNING_TIMEOUT, baselines.hidden_before(&self.context.source.topic));
+        matches!(hidden.await, Ok(Ok(before)) if offset < before)
     }
 
     /// Returns the tables whose rows the rules exclude. A table without a description is not among

@@ -41,6 +41,8 @@ pub(crate) struct Beginning {
     pub(crate) requested: &'static str,
     /// Offset of the first record that may be sent.
     pub(crate) offset: i64,
+    /// Whether the requested history may hold values that its source hides today.
+    pub(crate) has_hidden_values: bool,
 }
 
 /// A connection's starting point and its initial state.
@@ -67,7 +69,7 @@ pub(crate) struct Start {
 impl Start {
     fn new(requested: &'static str, offset: i64) -> Self {
         Self {
-            begin: Beginning { requested, offset },
+            begin: Beginning { requested, offset, has_hidden_values: false },
             dedup: DedupState::default(),
             last: None,
             pos: None,
@@ -114,7 +116,7 @@ impl<'a> StartResolver<'a> {
     /// Fails if the position or time is rejected, or the log is unavailable.
     pub(crate) async fn start(&mut self, request: &ConnectionRequest) -> Result<Start, ApiError> {
         let start = match &request.begin {
-            Begin::Earliest => Ok(Start::new("earliest", self.asked_edges().await?.log_start)),
+            Begin::Earliest => Ok(self.earliest().await?),
             Begin::Snapshot => Ok(self.snapshot().await?),
             Begin::Now => self.now().await,
             Begin::Time(time) => self.at(*time, request.on_gone).await,
@@ -132,6 +134,14 @@ impl<'a> StartResolver<'a> {
     /// Returns the partition's latest cached watermarks, without querying the log.
     fn edges(&mut self) -> Watermarks {
         *self.edges.borrow_and_update()
+    }
+
+    async fn earliest(&mut self) -> Result<Start, ApiError> {
+        let mut start = Start::new("earliest", self.asked_edges().await?.log_start);
+        if let Some(snapshots) = self.snapshots {
+            start.begin.has_hidden_values = snapshots.has_hidden_values(start.begin.offset).await;
+        }
+        Ok(start)
     }
 
     async fn snapshot(&mut self) -> Result<Start, ApiError> {

@@ -212,7 +212,7 @@ fn names_labels_and_static_fields_are_configurable() {
 #[test]
 fn metadata_and_schema_records() {
     let encoding = Encoding::default();
-    let begin = Beginning { requested: "earliest", offset: 3 };
+    let begin = Beginning { requested: "earliest", offset: 3, has_hidden_values: false };
     assert_eq!(
         metadata::stream(&context(encoding.clone()), &begin),
         json!({

@@ -54,7 +54,8 @@ const TOPIC_KEYS: &[ConfigKey] = &[
         Importance::Medium,
         "Where a sink without an offset starts. `snapshot`: the current rows of a trail's tables, then their \
          changes. `earliest`: the retained history. `now`: the end of the topic. `auto`: `snapshot` for a SQL or \
-         Iceberg sink on a trail that has lost records, otherwise `earliest`.",
+         Iceberg sink on a trail that has lost records, and for any sink on a trail that may hold values which \
+         its source hides today; otherwise `earliest`.",
     ),
 ];
 

@@ -34,7 +34,8 @@ pub(crate) async fn examine(herder: &Arc<Herder>) -> Vec<Finding> {
     // Boxed, because a future that contains a source's connection exceeds the compiler's type depth
     // limit.
     let looks = names.into_iter().map(|name| Box::pin(of_connector(Arc::clone(herder), name)));
-    found.extend(together(looks).await);
+    let (own, slots) = tokio::join!(together(looks), Box::pin(herder.examine_slots()));
+    found.extend(own.into_iter().chain(slots));
     found
 }
 

@@ -12,7 +12,9 @@ pub(super) fn examine(herder: &Herder, name: &str) -> Option<Finding> {
     Some(Finding::new(
         Severity::Warning,
         "SINK_HISTORY_INCOMPLETE",
-        format!("retention had deleted records of {topics} before the sink started"),
+        format!(
+            "retention had deleted records of {topics} before the sink started, or they may hold hidden values"
+        ),
         "the target lacks those changes, because no source connector was set to read the existing rows",
         format!(
             "if the target needs every row, request a snapshot of the source's tables; then end this warning: {}",

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use highwater_connector::text::shell_word;
 use highwater_connector::{ActionWrite, ConnectorError, ErrorKind, OperatorAction, Outcome, Retry};
 use highwater_kafka::OutgoingRecord;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::error::{Refusal, ResourceKind};
+use super::leftovers::FORGET_SLOT;
 use super::{Herder, OffsetChangeOptions};
 use crate::plan::SourcePipeline;
 use crate::plugins::silent;
@@ -67,6 +68,10 @@ impl Herder {
         order: &str,
         arguments: &Value,
     ) -> Result<Value, Refusal> {
+        // This action concerns a deleted connector, so no source can define it.
+        if order == FORGET_SLOT {
+            return Ok(json!({ "forgotten": self.forget_slots(name).await? }));
+        }
         let (pipeline, outcome) = self.outcome(name, order, arguments).await?;
         if !outcome.moves_offset() {
             return self.carry_out(&pipeline, outcome, (false, None)).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{
-    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SourceTables,
+    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SnapshotIndex, SourceTables,
 };
 use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind, Routing, schema_topic};
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::{Herder, Refusal, ResourceKind};
 use crate::plan::SourcePipeline;
 use crate::storage::{TrailScan, log_error};
+use crate::task::hidden_history::{self, HiddenHistory};
 use crate::task::{SinkBaselines, table_descriptions};
 
 /// The shortest pause between two reports of a source. Consumers that wait share the next one.
@@ -76,6 +77,30 @@ struct Attempts {
     is_given_up: bool,
 }
 
+/// Keeps a new consumer from starting at a table's retained snapshot.
+fn rule_out(state: &mut ReadState, may_request: bool) {
+    match state {
+        ReadState::Idle if may_request => *state = ReadState::Stale,
+        // This state makes the consumer wait without a request.
+        ReadState::Idle | ReadState::Snapshot => *state = ReadState::Baseline,
+        _ => {}
+    }
+}
+
+/// Rules out the snapshots that begin before the offset `hidden_before`. That includes those of
+/// unaffected tables, so that the consumer never reads a record with a hidden value.
+fn avoid_hidden(
+    index: &SnapshotIndex,
+    wanted: &mut BTreeMap<String, ReadState>,
+    hidden_before: i64,
+) {
+    for (table, state) in wanted {
+        if index.snapshot(table).is_some_and(|offsets| offsets.start < hidden_before) {
+            rule_out(state, true);
+        }
+    }
+}
+
 impl Trail {
     /// Rules out the snapshots that begin before the last record of a table that is no longer
     /// captured. The consumer would get a copy of that table that is never updated, and its stored
@@ -95,12 +120,7 @@ impl Trail {
             if index.snapshot(table).is_none_or(|offsets| offsets.start > last) {
                 continue;
             }
-            match state {
-                ReadState::Idle if noticed.elapsed() >= LISTING_TIME => *state = ReadState::Stale,
-                // This state makes the consumer wait without a request.
-                ReadState::Idle | ReadState::Snapshot => *state = ReadState::Baseline,
-                _ => {}
-            }
+            rule_out(state, noticed.elapsed() >= LISTING_TIME);
         }
     }
 
@@ -223,6 +243,10 @@ impl Baselines for Herder {
         let Some(mut wanted) = source.report.tables.clone() else {
             return Ok(self.waiting_for(&source, "list its tables"));
         };
+        let hidden = Box::pin(hidden_history::of(&self.shared, topic, Some(&source.pipeline)));
+        let HiddenHistory::Before(hidden_before) = hidden.await? else {
+            return Ok(self.waiting_for(&source, "start with its new tables and columns"));
+        };
         wanted.retain(|table, _| wants(table));
         trail.note_awaited(&wanted);
         // The scan follows the report, so it has the marks of every job that the report omits.
@@ -230,6 +254,7 @@ impl Baselines for Herder {
         if !scanned.map_err(|error| log_error(&error))? {
             return Ok(Answer::Waiting(format!("Searching topic {topic} for snapshots")));
         }
+        avoid_hidden(&trail.scan.index, &mut wanted, hidden_before);
         if source.report.takes_requests {
             trail.avoid_uncaptured(&mut wanted, wants);
         }
@@ -242,8 +267,12 @@ impl Baselines for Herder {
                 Err(missing) => missing,
             };
         if !to_request.is_empty() && !source.report.takes_requests {
+            let lack = match hidden_before {
+                0 => format!("topic {topic} no longer holds that snapshot"),
+                _ => "that snapshot may hold values that the connector hides today".to_owned(),
+            };
             return Ok(Answer::Unsupported(format!(
-                "the snapshot mode of connector {} reads its tables only once, and topic {topic} no longer holds that snapshot",
+                "the snapshot mode of connector {} reads its tables only once, and {lack}",
                 source.pipeline.name
             )));
         }
@@ -277,6 +306,10 @@ impl Baselines for Herder {
             }
         }
     }
+
+    async fn hidden_before(&self, topic: &str) -> Result<i64, ConnectorError> {
+        self.hidden_history(topic).await.map(HiddenHistory::end)
+    }
 }
 
 #[async_trait]
@@ -284,6 +317,11 @@ impl SinkBaselines for Herder {
     async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError> {
         let source = Box::pin(self.trail_source(topic)).await?;
         Ok(source.is_some_and(|source| source.report.reads_data))
+    }
+
+    async fn hidden_history(&self, topic: &str) -> Result<HiddenHistory, ConnectorError> {
+        let source = self.source_writing(topic);
+        Box::pin(hidden_history::of(&self.shared, topic, source.as_deref())).await
     }
 }
 

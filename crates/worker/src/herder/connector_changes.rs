@@ -152,8 +152,9 @@ impl Herder {
     /// The connector does not exist, or the log fails.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Refusal> {
         let turn = self.turn().await?;
-        self.properties(name)?;
-        let bound = self.end_bound(name);
+        // The slot is stored first, so that a crash cannot lose track of it.
+        Box::pin(self.note_slot(name, &self.properties(name)?)).await;
+        let (bound, plan) = (self.end_bound(name), self.plan(name));
         let topic = &self.config.configs_topic;
         let mut records = config_records::delete(topic, name, self.configs().tasks(name));
         // Remove the mark, so that a later connector of the same name is not attributed to the
@@ -172,6 +173,9 @@ impl Herder {
             self.wait_for_others(name).await;
         };
         drop(tokio::time::timeout(bound, ended).await);
+        if let Ok(plan) = plan {
+            Box::pin(self.note_sink_offsets(&plan)).await;
+        }
         Ok(())
     }
 
@@ -220,6 +224,7 @@ impl Herder {
         let released = join_all(tasks.map(|task| self.release_task(task))).await;
         let released: Vec<_> = released.into_iter().collect::<Result<_, _>>()?;
         let released: Vec<String> = released.into_iter().flatten().collect();
+        Box::pin(self.note_release(name)).await;
         Ok((!released.is_empty()).then(|| released.join("; ")))
     }
 

@@ -15,6 +15,7 @@ mod edit_plan;
 mod error;
 mod group;
 pub(crate) mod health;
+mod leftovers;
 mod moves;
 mod offset_changes;
 mod reconciler;

@@ -37,7 +37,8 @@ impl Herder {
         let leading = put_in_order(Arc::downgrade(self), self.shared.assignment.subscribe());
         let doing = do_what_is_read(Arc::downgrade(self), self.configs.subscribe());
         let counting = super::dead_letters::keep_counting(Arc::downgrade(self));
-        let own = [tokio::spawn(leading), tokio::spawn(doing), tokio::spawn(counting)];
+        let slots = tokio::spawn(super::leftovers::keep_counting(Arc::downgrade(self)));
+        let own = [tokio::spawn(leading), tokio::spawn(doing), tokio::spawn(counting), slots];
         self.followers.lock().extend(own.map(|follower| follower.abort_handle()));
     }
 

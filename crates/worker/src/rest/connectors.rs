@@ -149,6 +149,10 @@ pub(crate) async fn delete(
         herder.delete(&name).await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
+    if herder.properties(&name).is_err() {
+        let released = Box::pin(herder.release_left(&name)).await?;
+        return Ok(Json(json!({ "released": released })).into_response());
+    }
     let released = herder.release(&name).await?;
     // The offset can no longer be resumed from, and would make a new connector of this name fail.
     let terms = OffsetChangeOptions {

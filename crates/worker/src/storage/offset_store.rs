@@ -91,6 +91,18 @@ impl OffsetStore {
         Ok(entries.get(&(connector.to_owned(), canonical(partition))).cloned())
     }
 
+    /// Returns the newest record of each of a connector's partitions that precedes every open
+    /// transaction.
+    pub(crate) async fn all_stable(
+        &self,
+        connector: &str,
+    ) -> Result<Vec<StoredOffset>, KafkaError> {
+        let Book { replay, entries } = &mut *self.book.lock().await;
+        replay.read_stable(&mut |record| apply(entries, &record)).await?;
+        let own = entries.iter().filter(|((name, _), _)| name == connector);
+        Ok(own.map(|(_, stored)| stored.clone()).collect())
+    }
+
     /// Catches up with the topic, and returns the newest record of each of a connector's
     /// partitions.
     pub(crate) async fn all(&self, connector: &str) -> Result<Vec<StoredOffset>, KafkaError> {

@@ -8,6 +8,8 @@ use highwater_kafka::{KafkaError, OutgoingRecord};
 
 use super::{OffsetTopics, offset_store};
 
+const DELETED: &str = "deleted_on";
+
 /// The part of a trail that holds a sink's first snapshots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SinkStart {
@@ -47,6 +49,30 @@ fn owner(group: &str) -> String {
 }
 
 impl OffsetTopics {
+    /// Returns the offset that a consumer group had in a trail when its sink was last deleted.
+    pub(crate) async fn deleted_sink_offset(
+        &self,
+        group: &str,
+        topic: &str,
+    ) -> Result<Option<i64>, KafkaError> {
+        let stored =
+            self.stable.find_stable(&owner(group), &SourcePartition::of(DELETED, topic)).await?;
+        Ok(stored.and_then(|stored| stored.offset?.number("offset")))
+    }
+
+    /// Returns the record that stores the offset of a deleted sink.
+    pub(crate) fn deleted_sink_record(
+        &self,
+        group: &str,
+        topic: &str,
+        offset: i64,
+    ) -> OutgoingRecord {
+        let key = offset_store::key(&owner(group), &SourcePartition::of(DELETED, topic));
+        let mut value = SourceOffset::default();
+        value.set("offset", offset);
+        offset_store::edited_record(self.written(None), &key, Some(&value), "")
+    }
+
     /// Returns the start of a sink's consumer group in a trail. It does not wait for open
     /// transactions, so a writer must call [`Self::await_sink_start`] before it uses a new start.
     pub(crate) async fn sink_start(

@@ -459,7 +459,7 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
                 return readers.run(stopped, &shown.0).await;
             }
             let used = active_topics.of_task(&pipeline.name, pipeline.task);
-            let task = startup::open(&pipeline, cluster, offsets, used, stopped, shown).await?;
+            let task = startup::open(&pipeline, &shared, used, stopped, shown).await?;
             let _ = opened.send((task.activity(), task.facts()));
             task.run().await
         }

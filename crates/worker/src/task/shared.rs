@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::fencing::{self, Fences};
+use super::hidden_history::HiddenHistory;
 use super::retention_probe::RetentionProbe;
 use crate::config::WorkerConfig;
 use crate::distributed::{LocalAssignment, Work};
@@ -33,6 +34,9 @@ pub(crate) type StopSignal = watch::Receiver<Option<Instant>>;
 pub(crate) trait SinkBaselines: Baselines {
     /// Returns true if a database source writes the trail, and is set to deliver existing rows.
     async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError>;
+
+    /// Returns the part of the trail that a new sink must not read.
+    async fn hidden_history(&self, topic: &str) -> Result<HiddenHistory, ConnectorError>;
 }
 
 /// The clients and state that all runners of a worker share.

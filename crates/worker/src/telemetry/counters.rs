@@ -16,10 +16,20 @@ pub fn describe_metrics() {
         WANTED,
         "1 if the connector should be running, 0 if an operator has paused or stopped it, by connector"
     );
+    describe_gauge!(
+        LEFT_SLOTS,
+        "Replication slots that deleted connectors have left behind, and that are not known to be dropped"
+    );
 }
 
+const LEFT_SLOTS: &str = "highwater_connector_slots_left_behind";
 const RUNNING: &str = "highwater_connector_running";
 const WANTED: &str = "highwater_connector_wanted";
+
+/// Sets the number of slots that deleted connectors have left behind.
+pub(crate) fn left_slots(count: usize) {
+    metrics::gauge!(LEFT_SLOTS).set(u32::try_from(count).unwrap_or(u32::MAX));
+}
 
 /// Marks a task as removed by setting its gauge to NaN. The server omits NaN from its output,
 /// whereas 0 would keep alerts firing.

@@ -352,6 +352,11 @@ pub(crate) enum ConnectorCommand {
         #[arg(long)]
         drop_slot: bool,
     },
+    /// Stop reporting the replication slot that a deleted connector has left behind. It is not dropped.
+    ForgetSlot {
+        /// The name of the deleted connector.
+        name: String,
+    },
     /// Pause a connector. It stays connected to the source but reads nothing.
     Pause {
         /// The connector name.

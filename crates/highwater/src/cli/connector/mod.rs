@@ -42,6 +42,7 @@ pub(crate) async fn run(cli: &Cli, command: &ConnectorCommand) -> Result<Report,
         ConnectorCommand::Plugins { all } => configs::plugins(&api, *all).await,
         ConnectorCommand::Delete { name, drop_slot: true } => release(&api, name).await,
         ConnectorCommand::Delete { name, drop_slot: false } => delete(&api, name).await,
+        ConnectorCommand::ForgetSlot { name } => forget_slot(&api, name).await,
         ConnectorCommand::Pause { name } => {
             api.call(Method::PUT, &format!("/connectors/{}/pause", segment(name)), None).await?;
             let document = json!({ "connector": name, "done": "pausing" });
@@ -154,6 +155,18 @@ async fn release(api: &Api, name: &str) -> Result<Report, CommandError> {
     let text =
         format!("connector {name}: deleted with its offset, {released}; its topics are kept");
     Ok(Report::new(document, text))
+}
+
+async fn forget_slot(api: &Api, name: &str) -> Result<Report, CommandError> {
+    let path = format!("/connectors/{}/orders/forget-slot", segment(name));
+    let answer = api.call(Method::POST, &path, Some(&json!({}))).await?;
+    let slots: Vec<_> =
+        answer["forgotten"].as_array().into_iter().flatten().map(output::plain).collect();
+    let text = match slots.is_empty() {
+        true => format!("connector {name}: no slot that it left behind is reported"),
+        false => format!("connector {name}: slot {} is no longer reported", slots.join(", ")),
+    };
+    Ok(Report::new(json!({ "connector": name, "forgotten": slots }), text))
 }
 
 /// Maximum wait for a stopped connector's status to show how much transaction log the source

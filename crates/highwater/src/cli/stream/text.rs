@@ -93,6 +93,9 @@ fn metadata(record: &Value) -> String {
     let (source, begin) = (&record["source"], &record["begin"]);
     let partition = source.get("partition").map(|p| format!(" partition {p}")).unwrap_or_default();
     let warning = match begin["history"] == "incomplete" {
+        _ if begin["hidden_values"] == true => {
+            "; this history may hold values that its source hides today, so use --begin snapshot"
+        }
         true => "; older records were deleted, so use --begin snapshot to get every row",
         false => "",
     };

@@ -136,6 +136,7 @@ impl State {
             }),
             ("GET", ["connectors", _, "tables"]) => json!({ "tables": [{
                 "table": "public.t", "version": 1, "columns": 2, "key": ["id"], "hidden_columns": [],
+                "column_names": ["id", "card"],
             }], "topic": null }),
             ("GET", ["connectors", _, "snapshots"]) => json!({
                 "pending_requests": [],

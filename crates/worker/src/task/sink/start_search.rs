@@ -10,6 +10,7 @@ use highwater_kafka::{KafkaError, OffsetSpec};
 use tokio::sync::watch;
 
 use crate::storage::{SinkStart, log_error};
+use crate::task::hidden_history::HiddenHistory;
 use crate::task::shared::{Shared, SinkBaselines};
 
 const WAIT_PAUSE: Duration = Duration::from_millis(250);
@@ -25,6 +26,10 @@ pub(super) struct StartSearch {
     pub(super) is_rewound: bool,
     /// The start of a new sink. `None` if the sink has an offset of its own.
     pub(super) begin: Option<Begin>,
+    /// Whether the operator has asked for the retained history, with `begin=earliest`.
+    pub(super) asks_for_history: bool,
+    /// Whether `auto.offset.reset` starts a new sink at the oldest record.
+    pub(super) resets_to_earliest: bool,
     /// The time at which the task started, in milliseconds since the Unix epoch.
     pub(super) started_ms: i64,
     /// The sentence for the task's status.
@@ -42,6 +47,8 @@ pub(super) struct PartitionStart {
     pub(super) passed: i64,
     /// Whether the sink lacks records that retention had deleted before it started.
     pub(super) is_incomplete: bool,
+    /// Whether the sink starts at records that may hold values which their source hides today.
+    pub(super) reads_hidden: bool,
 }
 
 impl StartSearch {
@@ -55,6 +62,7 @@ impl StartSearch {
         let stored = stored.map_err(|error| log_error(&error))?;
         let committed = self.shared.cluster.admin.group_offsets(&self.group).await;
         let is_new = !committed.map_err(|error| log_error(&error))?.contains_key(&self.partition);
+        let is_new = is_new || self.succeeds_deleted_sink().await?;
         let begin = self.begin.filter(|_| is_new || self.is_rewound);
         if let Some(SinkStart { topic_id, from, until, is_incomplete }) = stored {
             if begin.is_none() && Some(topic_id) == trail_id && self.position >= from {
@@ -63,29 +71,30 @@ impl StartSearch {
             // An operator has reset the sink, or moved it to the history before its snapshots.
             self.store(None).await?;
         }
-        let has_lost_records = self.offset(OffsetSpec::Earliest).await? > 0;
         let start = match begin {
+            None => return Ok(PartitionStart::default()),
             Some(Begin::Now) => {
                 let offset = Some(self.end_at_task_start().await?);
                 return Ok(PartitionStart { offset, ..PartitionStart::default() });
             }
             Some(Begin::Snapshot) => self.snapshots().await?,
-            Some(Begin::Complete)
-                if has_lost_records && self.baselines()?.offers_rows(topic).await? =>
-            {
+            Some(Begin::Earliest) if !self.resets_to_earliest => {
+                return Ok(PartitionStart::default());
+            }
+            Some(Begin::Earliest) if self.asks_for_history => return self.history().await,
+            Some(own @ (Begin::Earliest | Begin::Complete)) => {
+                let hidden_before = self.hidden_before().await?;
+                let earliest = self.offset(OffsetSpec::Earliest).await?;
+                let has_hidden = earliest < hidden_before;
+                if !has_hidden && (own == Begin::Earliest || earliest == 0) {
+                    return Ok(PartitionStart::default());
+                }
+                if !self.baselines()?.offers_rows(topic).await? {
+                    let offset = has_hidden.then_some(hidden_before);
+                    return self.incomplete(trail_id.unwrap_or_default(), offset).await;
+                }
                 self.snapshots().await?
             }
-            Some(Begin::Complete) if has_lost_records => {
-                tracing::warn!(
-                    topic,
-                    "the sink lacks the records that retention has deleted, because no source connector delivers this trail's existing rows"
-                );
-                let topic_id = trail_id.unwrap_or_default();
-                self.store(Some(&SinkStart { topic_id, from: 0, until: 0, is_incomplete: true }))
-                    .await?;
-                return Ok(PartitionStart { is_incomplete: true, ..PartitionStart::default() });
-            }
-            _ => return Ok(PartitionStart::default()),
         };
         let Start { offset, filter } = start;
         // A new source may have created its schema topic during the wait.
@@ -96,6 +105,54 @@ impl StartSearch {
             .await?;
         tracing::info!(topic, offset, "the sink starts from the newest snapshot of each table");
         Ok(PartitionStart { offset: Some(offset), filter, ..PartitionStart::default() })
+    }
+
+    /// Returns true if the group's offset was left by a deleted sink, and hidden values follow it.
+    /// The sink of the same name may have another target, so it counts as new.
+    async fn succeeds_deleted_sink(&self) -> Result<bool, ConnectorError> {
+        let topic = &*self.partition.topic;
+        let left = self.shared.offsets.deleted_sink_offset(&self.group, topic).await;
+        Ok(left.map_err(|error| log_error(&error))? == Some(self.position)
+            && self.position < self.baselines()?.hidden_history(topic).await?.end())
+    }
+
+    /// Returns the offset before which the trail may hold hidden values, as soon as it is known.
+    async fn hidden_before(&self) -> Result<i64, ConnectorError> {
+        let topic = &*self.partition.topic;
+        loop {
+            if let HiddenHistory::Before(offset) = self.baselines()?.hidden_history(topic).await? {
+                return Ok(offset);
+            }
+            self.activity.send_replace(format!(
+                "Waiting for the source of topic {topic} to start with its new tables and columns"
+            ));
+            tokio::time::sleep(WAIT_PAUSE).await;
+        }
+    }
+
+    /// Starts with the retained history, whatever it holds.
+    async fn history(&self) -> Result<PartitionStart, ConnectorError> {
+        let topic = &*self.partition.topic;
+        let hidden = self.baselines()?.hidden_history(topic).await?;
+        let reads_hidden = self.offset(OffsetSpec::Earliest).await? < hidden.end();
+        if reads_hidden {
+            tracing::warn!(topic, "begin=earliest may deliver values that the source hides today");
+        }
+        Ok(PartitionStart { reads_hidden, ..PartitionStart::default() })
+    }
+
+    /// Starts without the existing rows, at `offset` or the oldest record.
+    async fn incomplete(
+        &self,
+        topic_id: String,
+        offset: Option<i64>,
+    ) -> Result<PartitionStart, ConnectorError> {
+        tracing::warn!(
+            topic = &*self.partition.topic,
+            "the sink lacks the records that retention has deleted or that may hold hidden values, because no source connector delivers this trail's existing rows"
+        );
+        self.store(Some(&SinkStart { topic_id, from: 0, until: 0, is_incomplete: true })).await?;
+        Ok(PartitionStart { offset, is_incomplete: true, ..PartitionStart::default() })
     }
 
     /// Returns the partition's end as of the task's start, so that a topic that appears later keeps

@@ -56,29 +56,47 @@ impl Starts {
         self.pending.values().next().map(|pending| pending.activity.borrow().clone())
     }
 
-    /// Adds a warning if the sink started on an incomplete history, unless `begin` asks for that.
+    /// Adds a warning if the sink started on a history with hidden values, or on an incomplete one
+    /// that `begin` did not ask for.
     pub(super) fn add_facts(&self, facts: &mut Vec<Fact>) {
-        let incomplete = self.known.iter().filter(|(_, start)| start.is_incomplete);
-        let topics: Vec<&str> = incomplete.map(|(partition, _)| &*partition.topic).collect();
-        if topics.is_empty() || matches!(self.configured, Some(Begin::Earliest)) {
-            return;
+        if let Some(topics) = self.topics(|start| start.reads_hidden) {
+            let warning = format!(
+                "begin=earliest delivers the history of {topics}, which may hold tables, columns or \
+                 values that its source hides today; a restart of the sink ends this warning"
+            );
+            add_warning(facts, warning);
         }
-        let topics = topics.join(", ");
-        let warning = format!(
-            "SINK_HISTORY_INCOMPLETE: the target lacks the changes that retention had deleted from \
-             {topics} before the sink started; for the remedy, run: highwater doctor"
-        );
-        match facts.iter_mut().find(|(name, _)| *name == "warnings") {
-            Some((_, lines)) => lines.extend(["\n", &warning]),
-            None => facts.push(("warnings", warning)),
+        if let Some(topics) = self.topics(|start| start.is_incomplete)
+            && self.configured != Some(Begin::Earliest)
+        {
+            let warning = format!(
+                "SINK_HISTORY_INCOMPLETE: the target lacks the changes that retention had deleted from \
+                 {topics} before the sink started, or that may hold hidden values; for the remedy, run: \
+                 highwater doctor"
+            );
+            add_warning(facts, warning);
+            facts.push(("history_incomplete", topics));
         }
-        facts.push(("history_incomplete", topics));
+    }
+
+    /// Lists the topics with such a start, if there are any.
+    fn topics(&self, is_meant: impl Fn(&PartitionStart) -> bool) -> Option<String> {
+        let meant = self.known.iter().filter(|(_, start)| is_meant(start));
+        let topics: Vec<&str> = meant.map(|(partition, _)| &*partition.topic).collect();
+        (!topics.is_empty()).then(|| topics.join(", "))
     }
 
     pub(super) fn close(&mut self, partitions: &[TopicPartition]) {
         self.pending.retain(|partition, _| !partitions.contains(partition));
         self.hidden_ends.clear();
         self.known.retain(|partition, _| !partitions.contains(partition));
+    }
+}
+
+fn add_warning(facts: &mut Vec<Fact>, warning: String) {
+    match facts.iter_mut().find(|(name, _)| *name == "warnings") {
+        Some((_, lines)) => lines.extend(["\n", &warning]),
+        None => facts.push(("warnings", warning)),
     }
 }
 
@@ -123,6 +141,8 @@ impl RunningSink {
             position,
             begin,
             is_rewound,
+            asks_for_history: self.starts.configured == Some(Begin::Earliest),
+            resets_to_earliest: self.starts.wants_history,
             started_ms: self.starts.started_ms,
             activity: sender,
         };

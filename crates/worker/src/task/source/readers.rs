@@ -35,13 +35,12 @@ impl Readers {
         shared: &Shared,
         meter: &Arc<TaskMetrics>,
     ) -> Result<Self, ConnectorError> {
-        let Shared { cluster, offsets, active_topics, .. } = shared;
         let stop = watch::Sender::new(None);
         let mut openings = Vec::new();
         for reader in &task.several {
-            let used = active_topics.of_task(&task.name, task.task);
+            let used = shared.active_topics.of_task(&task.name, task.task);
             let shown = (watch::Sender::new(Status::unassigned()), Arc::clone(meter));
-            openings.push(startup::open(reader, cluster, offsets, used, stop.subscribe(), shown));
+            openings.push(startup::open(reader, shared, used, stop.subscribe(), shown));
         }
         let mut opened = join_all(openings).await;
         if opened.iter().any(Result::is_err) {

@@ -23,11 +23,10 @@ use crate::config::{Delivery, ErrorTolerance};
 use crate::plan::SourcePipeline;
 use crate::secrets::redacting_task;
 use crate::status::Status;
-use crate::storage::{
-    Cluster, OffsetTopics, StoredOffset, UsedTopics, log_error, offset_store, topics,
-};
+use crate::storage::{Cluster, StoredOffset, UsedTopics, log_error, offset_store, topics};
+use crate::task::hidden_history;
 use crate::task::schema_topic::table_descriptions;
-use crate::task::shared::StopSignal;
+use crate::task::shared::{Shared, StopSignal};
 use crate::task::topics as task_topics;
 use crate::task::topics::TaskTopics;
 use crate::telemetry::TaskMetrics;
@@ -39,12 +38,12 @@ use crate::telemetry::TaskMetrics;
 /// opened.
 pub(crate) async fn open(
     pipeline: &SourcePipeline,
-    cluster: &Cluster,
-    offsets: &OffsetTopics,
+    shared: &Shared,
     used: UsedTopics,
     stop: StopSignal,
     shown: (watch::Sender<Status>, Arc<TaskMetrics>),
 ) -> Result<Running, ConnectorError> {
+    let Shared { cluster, offsets, .. } = shared;
     let (status, meter) = shown;
     // Create the writer first, because that fences any zombie task. Its last commit is then either
     // in the log or never will be.
@@ -60,6 +59,7 @@ pub(crate) async fn open(
     let may_hold_more =
         tail_check::check(&cluster.reader, &pipeline.name, routing, &stored.tail).await?;
     topics::ensure_connector(&cluster.admin, pipeline).await?;
+    Box::pin(hidden_history::store(shared, pipeline)).await?;
 
     let tail = stored.tail.clone();
     let start_at = decide(pipeline, stored, may_hold_more);
