@@ -140,6 +140,23 @@ async fn serve(
     }
 }
 
+/// Returns the log as the doctor checks it.
+fn checked_log(
+    settings: &Settings,
+    embedded: Option<&EmbeddedLog>,
+    bootstrap: &Bootstrap,
+) -> CheckedLog {
+    match embedded {
+        Some(embedded) => CheckedLog::Embedded {
+            log: embedded.log.clone(),
+            data_dir: settings.data_dir.clone(),
+            guard: embedded.guard.clone(),
+            quota: settings.disk_quota,
+        },
+        None => CheckedLog::Cluster(bootstrap.clone()),
+    }
+}
+
 /// A running server.
 struct Server {
     /// The embedded log. `None` with an external Kafka cluster.
@@ -223,21 +240,12 @@ impl Server {
         let operations_on =
             |api| Operations::new(settings, http_address, api, registry, &worker, &bootstrap);
         let operations = Arc::new(operations_on(router));
-        let checked = match &embedded {
-            Some(embedded) => CheckedLog::Embedded {
-                log: embedded.log.clone(),
-                data_dir: settings.data_dir.clone(),
-                guard: embedded.guard.clone(),
-                quota: settings.disk_quota,
-            },
-            None => CheckedLog::Cluster(bootstrap.clone()),
-        };
         let kafka = embedded.as_ref().map(|embedded| ("--kafka-listen", embedded.address()));
         let listeners = kafka.into_iter().chain([("--http-listen", http_address)]).collect();
         let doctor = Doctor {
             one: Mutex::default(),
             http: guard,
-            log: checked,
+            log: checked_log(settings, embedded.as_ref(), &bootstrap),
             worker: worker.clone(),
             streams: streams.clone(),
             listeners,
@@ -252,7 +260,18 @@ impl Server {
         let audits = Audits::start(operations_on(unguarded.clone()), &bootstrap)?;
         gate.open(ours.merge(streams.router()).merge(unguarded));
         let client = OwnClient::new(operations, &users.access());
-        Ok(Self { embedded, worker, streams, backups, client, audits, gate, http_address, http, stop_http })
+        Ok(Self {
+            embedded,
+            worker,
+            streams,
+            backups,
+            client,
+            audits,
+            gate,
+            http_address,
+            http,
+            stop_http,
+        })
     }
 
     fn places(&self, settings: &Settings) -> BannerInfo {

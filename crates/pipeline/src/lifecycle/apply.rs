@@ -24,10 +24,12 @@ use super::delete::{remove_member, require_unmanaged};
 use super::discover::{Kind, Observed, Pipeline, definition};
 use super::effects::{Effects, step};
 use super::record::{Record, digest_of};
+use super::selection::{Lists, missing_from};
 use super::wanted::{Wanted, WantedPart};
 use super::{Context, export, listed, refused};
 use crate::file::PipelineSpec;
 use crate::guided::names::Reservation;
+use crate::source::consequences::offer_clearing;
 use crate::source::sharing::selects;
 
 type Result<T> = std::result::Result<T, CommandError>;
@@ -318,7 +320,19 @@ impl Run<'_> {
         self.read_again().await
     }
 
-    async fn offer_clearing(&self, _hidden: &[String]) {}
+    /// Prints the SQL that clears the columns which each existing copy no longer gets.
+    async fn offer_clearing(&self, hidden_by_source: &[String]) {
+        let copies = self.changes.destinations.iter().filter(|it| it.wanted.kind == Kind::Copy);
+        for DestinationChange { wanted, change, .. } in copies {
+            let Some(before) = &change.before else { continue };
+            let [before, after] = [before, &change.after].map(|it| Lists::of(it, None).columns);
+            let hidden = [hidden_by_source, &missing_from(&before, &after)].concat();
+            if !hidden.is_empty() {
+                let (api, sink) = (self.context.api, wanted.part.name.as_str());
+                offer_clearing(api, &self.pipeline.name, &[sink], &hidden).await;
+            }
+        }
+    }
 
     async fn update(&self, destination: &DestinationChange<'_>) -> Result<()> {
         let DestinationChange { wanted, change, .. } = destination;

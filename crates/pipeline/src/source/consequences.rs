@@ -148,7 +148,13 @@ pub(super) async fn report(api: &dyn Server, plan: &Plan, stored: &Value, config
     report_kept_exclusions(api, plan, stored, config);
 }
 
-async fn offer_clearing(api: &dyn Server, source: &str, sinks: &[&str], hidden: &[String]) {
+/// Prints the SQL that clears newly `hidden` columns in the targets of `sinks`.
+pub(crate) async fn offer_clearing(
+    api: &dyn Server,
+    source: &str,
+    sinks: &[&str],
+    hidden: &[String],
+) {
     let described = fetch::<SourceTables>(api, &own_path(source, "/tables")).await;
     let tables = described.ok().and_then(|described| described.tables).unwrap_or_default();
     let Ok(excluded) = Patterns::new(hidden, false) else { return };

@@ -4,7 +4,7 @@
 //! `lists` keeps what an earlier run has hidden, and `sharing` what other readers need.
 //! `consequences` reports what a change means for them.
 
-mod consequences;
+pub(crate) mod consequences;
 mod findings;
 pub(crate) mod lists;
 pub(crate) mod plan;
