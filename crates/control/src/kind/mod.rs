@@ -10,6 +10,7 @@ mod draft;
 mod form;
 mod location;
 mod registry;
+mod sink_lists;
 mod stored;
 mod target;
 mod verifier;

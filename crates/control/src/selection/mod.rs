@@ -1,8 +1,7 @@
 //! Applies a source connector's include and exclude lists to the tables of its database.
 //!
-//! `narrowing` applies a sink's own lists to those tables, and `checks` rejects mistakes in them.
+//! `narrowing` applies a sink's own lists to those tables.
 
-mod checks;
 mod narrowing;
 
 use highwater_cdc::filter::{self, NameFilter, WorkTable};

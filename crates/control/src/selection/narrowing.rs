@@ -17,7 +17,7 @@ use crate::text::safe;
 
 /// The part of a source's tables and columns that one sink receives. The default is all of them.
 #[derive(Clone, Default)]
-pub struct Narrowing(pub(super) Arc<Selector>);
+pub struct Narrowing(pub(crate) Arc<Selector>);
 
 fn selection_of(sink: &Value) -> Result<Selection, CommandError> {
     let lists = KEYS.iter().fold(Config::default(), |config, key| {
@@ -95,7 +95,7 @@ impl Narrowing {
         self.0.hidden_columns(table).map(str::to_owned).collect()
     }
 
-    pub(super) fn selects_listed(&self, table: &Listed) -> bool {
+    pub(crate) fn selects_listed(&self, table: &Listed) -> bool {
         let parents: Vec<_> = table.ancestors.iter().map(qualified).collect();
         self.0.selects(&qualified(&table.name), &parents)
     }

@@ -6,11 +6,11 @@ use highwater_connector::patterns;
 use highwater_destination::selection::{EXCLUDED_COLUMNS, Selector};
 use highwater_verify::{Database, Engine, Listed, TableName};
 
-use super::{Narrowing, qualified};
+use super::Draft;
 use crate::connector::is_set;
 use crate::error::{CommandError, Exit};
-use crate::kind::Draft;
 use crate::operator::Operator;
+use crate::selection::{Narrowing, qualified};
 use crate::text::printable;
 
 const POSTGRES_COLUMNS: &str = "\
