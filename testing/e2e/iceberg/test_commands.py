@@ -168,6 +168,14 @@ class Long(LakeTest):
         self.cli(["capture", self.source.url(), "--count=25"])
         self.assert_mirrored()
 
+    def test_a_sink_that_joins_after_an_exclusion_never_writes_the_column(self):
+        self.sql(ORDERS)
+        self.cli(["capture", self.source.url(), "--count=25"])
+        self.replicate("--exclude-columns=orders.note")
+        self.assertRegex(self.verify(), "ignored +column note")
+        versions = "".join(file.read_text() for file in self.table("orders").rglob("*.metadata.json"))
+        self.assertRegex(versions, '(?s)^(?!.*"name": ?"note").*"name": ?"id"')
+
     def test_a_table_is_added_to_the_selection(self):
         self.sql(f"{ORDERS} CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1)")
         self.replicate("--tables=orders")

@@ -23,7 +23,7 @@ class HiddenHistoryTest(test_baselines.BaselineTest):
         return str([sent.body for sent in self.receiver.requests if sent.path.endswith(label)])
 
     def stream(self, begin):
-        url = f"ws://{self.server.http}/services/v2/stream/new?begin={begin}"
+        url = f"ws://{self.server.http}/services/v2/stream/new?begin={begin}&heartbeat=30"
         with closing(WebSocket(url)) as socket:
             records = (record for message in socket.messages() for record in json.loads(message))
             return list(takewhile(lambda record: record.get("op_type") != "CAUGHT_UP", records))
