@@ -68,6 +68,12 @@ impl Pace {
         }
     }
 
+    /// Returns the busy time after which a step begins no further range. It grows with the budget,
+    /// which short steps could not use up.
+    pub(super) fn step_time(self) -> Duration {
+        Duration::from_millis(50) * self.percent.max(5)
+    }
+
     pub(super) fn recheck(self) -> Duration {
         self.interval.min(RECHECK)
     }
@@ -161,4 +167,9 @@ impl Reads {
         let pause = Duration::from_millis(if is_changing { 10 } else { 50 });
         (self.count < MIN_READS || is_useful).then_some(pause)
     }
+}
+
+/// Returns the pause between two reads of the suspected rows while the target passes a barrier.
+pub(super) const fn watch_pause(is_changing: bool) -> Duration {
+    Duration::from_millis(if is_changing { 10 } else { 100 })
 }

@@ -21,7 +21,7 @@ use highwater_verify::{
 };
 
 use super::ledger::{RangeResult, Row, RowKind, Work};
-use super::schedule::{Pace, Reads};
+use super::schedule::{Pace, Reads, watch_pause};
 use super::{Hindrance, Ledger, Schedule, Side, scope};
 use crate::verify::StoredPipeline;
 use crate::verify::advice::advice;
@@ -29,13 +29,11 @@ use crate::waiting::catch_up::{self, SHORT_POLL_INTERVAL};
 
 /// The limit of each statement. It also ends a wait for a lock.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The busy time after which a step begins no further range, unless connecting took longer.
-const STEP_TIME: Duration = Duration::from_millis(250);
-/// The busy time of a step after which changing rows get only the least number of reads.
+/// The busy time for one range's suspects, after which they get only the least number of reads.
 const REREAD_TIME: Duration = Duration::from_secs(2);
-/// The most that a barrier counts as busy time. It is mostly a wait, after a check of the catalog.
+/// The busy time that is counted for a barrier, at which the source connector checks its catalog.
 const BARRIER_COST: Duration = Duration::from_millis(50);
-/// The time within which the source must reach a barrier, and the target the end of the trail.
+/// The time within which the target must pass a barrier, or reach the end of the trail.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of barriers through which a wrong value must last.
@@ -90,7 +88,7 @@ pub trait AuditServer {
 
 /// Does the work that is due, records its results in `ledger`, and schedules the next step.
 pub async fn step(server: &impl AuditServer, ledger: &mut Ledger, schedule: &mut Schedule) {
-    let mut meter = Meter { began: Instant::now(), idle: Duration::ZERO };
+    let mut meter = Meter { began: Instant::now(), idle: Duration::ZERO, charged: Duration::ZERO };
     let hindrance = run(server, ledger, schedule, &mut meter).await.err().map(|it| match it {
         Hindrance::Login(side, what) => Hindrance::Login(side, quoted(server, &what)),
         Hindrance::Failed(what) => Hindrance::Failed(quoted(server, &what)),
@@ -116,18 +114,20 @@ fn now() -> i64 {
 struct Meter {
     began: Instant,
     idle: Duration,
+    /// The estimated work that the step causes on other connections.
+    charged: Duration,
 }
 
 impl Meter {
     fn busy(&self) -> Duration {
-        self.began.elapsed().saturating_sub(self.idle)
+        self.began.elapsed().saturating_sub(self.idle) + self.charged
     }
 
-    /// Awaits work that does not use the databases, apart from at most `cost`.
-    async fn wait<T>(&mut self, cost: Duration, work: impl Future<Output = T>) -> T {
+    /// Awaits work that does not use the databases.
+    async fn wait<T>(&mut self, work: impl Future<Output = T>) -> T {
         let began = Instant::now();
         let result = work.await;
-        self.idle += began.elapsed().saturating_sub(cost);
+        self.idle += began.elapsed();
         result
     }
 }
@@ -165,7 +165,7 @@ async fn run(
     schedule: &mut Schedule,
     meter: &mut Meter,
 ) -> Result<(), Hindrance> {
-    let seen = meter.wait(Duration::ZERO, in_time(caught_up(server, 0))).await?;
+    let seen = meter.wait(in_time(caught_up(server, 0))).await?;
     let pace = *schedule.pace.insert(Pace::of(&seen.settings[1]));
     let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
     let unsupported = || Hindrance::Obstacle("the target is not a database".to_owned());
@@ -191,7 +191,15 @@ async fn run(
         return Err(Hindrance::Obstacle("the target has been cut over".to_owned()));
     }
     let pipeline = seen.connectors();
-    let mut step = Step { server, meter, verifier, pipeline, seen, databases: [source, target] };
+    let mut step = Step {
+        server,
+        meter,
+        verifier,
+        pipeline,
+        seen,
+        databases: [source, target],
+        rereads_until: Duration::ZERO,
+    };
     step.work(ledger, pace).await
 }
 
@@ -233,6 +241,8 @@ struct Step<'a, S> {
     /// The state at the last barrier.
     seen: Observation,
     databases: [Database; 2],
+    /// The busy time up to which the current suspects may be read more often than they must.
+    rereads_until: Duration,
 }
 
 impl<S: AuditServer> Step<'_, S> {
@@ -242,7 +252,7 @@ impl<S: AuditServer> Step<'_, S> {
             return Err(Hindrance::Obstacle(format!("there are more than {MAX_TABLES} tables")));
         }
         ledger.list(plan.tables.keys().cloned(), now());
-        let until = self.meter.busy() + self.meter.busy().max(STEP_TIME);
+        let until = self.meter.busy() + self.meter.busy().max(pace.step_time());
         while self.meter.busy() < until
             && let Some((name, work)) = ledger.next(pace, now())
             && let Some(table) = plan.tables.get(&name)
@@ -311,6 +321,7 @@ impl<S: AuditServer> Step<'_, S> {
         match table.matching(&mut self.databases, &plan.options).await? {
             Matching::Comparable(pair) if work == Work::Recheck => {
                 let mut suspects = Suspects::new(entry.known_keys(&pair.key_columns()));
+                self.rereads_until = self.meter.busy() + REREAD_TIME;
                 self.reread(&pair, &mut suspects).await?;
                 entry.note_recheck(|key| suspects.contains(key));
             }
@@ -382,12 +393,13 @@ impl<S: AuditServer> Step<'_, S> {
         pair: &TablePair,
         mut suspects: Suspects,
     ) -> Result<Vec<JudgedRow>, Interruption> {
+        self.rereads_until = self.meter.busy() + REREAD_TIME;
         // Most rows are only on their way, and need no barrier.
         self.reread(pair, &mut suspects).await?;
         let mut barriers = Vec::new();
         while !suspects.is_empty() {
             barriers.push(Instant::now());
-            self.pass_barrier().await?;
+            self.pass_barrier(Some((pair, &mut suspects))).await?;
             self.reread(pair, &mut suspects).await?;
             let Some(since) = barriers.iter().nth_back(BARRIERS - 1) else { continue };
             let judged = pair.judge(&suspects, *since);
@@ -403,21 +415,43 @@ impl<S: AuditServer> Step<'_, S> {
         let mut reads = Reads::default();
         loop {
             let is_changing = pair.reread(&mut self.databases, suspects).await?;
-            let pause = reads.pause_after(is_changing, self.meter.busy() < REREAD_TIME);
+            let pause = reads.pause_after(is_changing, self.meter.busy() < self.rereads_until);
             let Some(pause) = pause.filter(|_| !suspects.is_empty()) else { return Ok(()) };
-            self.meter.wait(Duration::ZERO, tokio::time::sleep(pause)).await;
+            self.meter.wait(tokio::time::sleep(pause)).await;
         }
     }
 
-    /// Waits until the target has every change that the source has committed so far.
-    async fn pass_barrier(&mut self) -> Result<(), Hindrance> {
+    /// Waits until the target has every change that the source has committed so far, or until the
+    /// watched rows are equal. They are read meanwhile, because the versions of a changing row that
+    /// were seen in the source reach the target during this wait.
+    async fn pass_barrier(
+        &mut self,
+        mut watched: Option<(&TablePair, &mut Suspects)>,
+    ) -> Result<(), Interruption> {
         let (server, source) = (self.server, &self.pipeline.source.name);
         server.check_running()?;
-        let barrier = async { Ok(catch_up::barrier(server.api(), source).await?.offset) };
-        let offset = self.meter.wait(BARRIER_COST, in_time(barrier)).await?;
-        let seen = self.meter.wait(Duration::ZERO, in_time(caught_up(server, offset))).await?;
+        let mut passing = Box::pin(in_time(async {
+            let offset = catch_up::barrier(server.api(), source).await?.offset;
+            caught_up(server, offset).await
+        }));
+        self.meter.charged += BARRIER_COST;
+        let mut is_changing = true;
+        let seen = loop {
+            let waiting = tokio::time::timeout(watch_pause(is_changing), &mut passing);
+            if let Ok(seen) = self.meter.wait(waiting).await {
+                break seen?;
+            }
+            if let Some((pair, suspects)) = &mut watched
+                && self.meter.busy() < self.rereads_until
+            {
+                is_changing = pair.reread(&mut self.databases, suspects).await?;
+                if suspects.is_empty() {
+                    return Ok(());
+                }
+            }
+        };
         if seen.settings != self.seen.settings {
-            return Err(Hindrance::Waiting("the settings have changed".to_owned()));
+            return Err(Hindrance::Waiting("the settings have changed".to_owned()).into());
         }
         self.seen = seen;
         Ok(())
@@ -439,7 +473,7 @@ impl<S: AuditServer> Step<'_, S> {
         lacking: &[String],
     ) -> Result<(), Interruption> {
         for _ in 0..BARRIERS {
-            self.pass_barrier().await?;
+            self.pass_barrier(None).await?;
             match self.current_matching(name).await? {
                 Some(Matching::Lacking { columns, has_values: true }) if columns == lacking => {}
                 _ => return Err(migrating()),
