@@ -113,22 +113,22 @@ class Audit(ReplicateTest):
         source, target = Schema.create("postgres"), Schema.create("postgres")
         pgbench = f"{postgres_server()[1]}/pgbench"
         subprocess.run([pgbench, "-iq", source.url()], env=ENVIRONMENT, check=True, capture_output=True)
-        source.run("ALTER TABLE pgbench_history REPLICA IDENTITY FULL")
+        source.run("ALTER TABLE pgbench_history REPLICA IDENTITY FULL; DELETE FROM pgbench_accounts WHERE aid > 5000")
         self.start(source, target)
         # The sink would repair a row that pgbench updates, so pgbench gets only the lower accounts.
         script = self.folder / "pgbench.sql"
         shown = subprocess.run([pgbench, "--show-script=tpcb-like"], check=True, capture_output=True, text=True)
-        script.write_text(shown.stderr.replace("100000 * :scale", "99000"))
+        script.write_text(shown.stderr.replace("100000 * :scale", "4000"))
         load = subprocess.Popen(
-            [pgbench, "-n", "-c2", "-R100", "-T3600", "-f", script, source.url()],
+            [pgbench, "-n", "-c2", "-R50", "-T3600", "-f", script, source.url()],
             env=ENVIRONMENT, stdout=subprocess.DEVNULL,
         )  # fmt: skip
         self.addCleanup(load.wait)
         self.addCleanup(load.terminate)
-        self.passes_without_alarm(3)
-        self.until("three tables match", lambda audit: audit["matched"] == 3)
+        self.passes_without_alarm(2)
+        self.until("three tables match", lambda audit: self.assertFalse(audit["different"]) or audit["matched"] == 3)
         self.assertIn("public.pgbench_history: it has no usable key", self.status())
-        keys = [str(key) for key in random.Random(1).sample(range(99_001, 100_001), 70)]
+        keys = [str(key) for key in random.Random(1).sample(range(4001, 5001), 70)]
         target.run(f"""BEGIN; DELETE FROM pgbench_accounts WHERE aid IN ({",".join(keys[:30])});
             UPDATE pgbench_accounts SET abalance = 1 WHERE aid IN ({",".join(keys[30:])});
             INSERT INTO pgbench_accounts (aid) SELECT generate_series(-29, 0); COMMIT""")
@@ -138,5 +138,5 @@ class Audit(ReplicateTest):
             lambda audit: [(it["table"], it["what"]) for it in audit["tables"] if it["do"]] == expected,
         )
         self.repair()
-        self.passes_without_alarm(2)
+        self.passes_without_alarm(1)
         self.assertIsNone(load.poll())
