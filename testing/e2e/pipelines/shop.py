@@ -67,16 +67,17 @@ class ShopTest(unittest.TestCase):
         return self.cluster.run(statements, database)
 
     def rows(self, table: str, database: str = "copy") -> str:
-        """Returns a table's rows, or an empty text if it does not exist."""
+        """Returns a table's rows without their final nulls, or an empty text if it does not exist."""
         if not self.sql(f"SELECT to_regclass('{table}')", database):
             return ""
-        return self.sql(f"SELECT * FROM {table} ORDER BY id", database)
+        rows = self.sql(f"SELECT * FROM {table} ORDER BY id", database)
+        return "\n".join(row.rstrip("|") for row in rows.splitlines())
 
     def expect(self, table: str, rows: str, database: str = "copy") -> None:
         def details() -> str:
             return self.rows(table, database) + self.server.run(["status"]).stdout
 
-        wait_until(f"{database}.{table} has {rows}", lambda: self.rows(table, database) == rows, 120, 0.2, details)
+        wait_until(f"{database}.{table} has {rows}", lambda: self.rows(table, database) == rows, 60, 0.2, details)
 
     def sent(self) -> str:
         return "".join(request.body.decode() for request in list(self.receiver.requests))

@@ -89,11 +89,6 @@ async fn run(
     let urls: Vec<_> = wanted.destinations.iter().map(|it| json!([it.url, it.part.keys])).collect();
     let digest = digest_of(&json!([spec.to_yaml(), wanted.source.keys, urls]));
     let is_known_file = record.digest == digest;
-    if applies && request.unattended && is_known_file && record.phase == Phase::Applied {
-        record.held.clear();
-        store_changed(context, pipeline, &record).await?;
-        return Ok(build!(PipelinePlan { name: name.to_owned(), state: PlanState::Unchanged }));
-    }
     let mut changes = Changes::between(context, &wanted, pipeline, &observed)?;
     require_running(context, pipeline, &changes)?;
     let mut checked =
@@ -129,6 +124,10 @@ async fn run(
     record.trail.clone_from(&changes.trail);
     record.held.clear();
     if plan.state != PlanState::Unchanged {
+        // A later file can then remove a setting, even if this change does not finish.
+        for (part, _) in parts(&wanted, &changes) {
+            record.keys.entry(part.name.clone()).or_default().extend(part.keys.keys().cloned());
+        }
         let mut run = Run { context, pipeline, changes: &changes, record: &mut record };
         Box::pin(run.perform(&mut checked, effects)).await?;
         plan.state = PlanState::Applied;
@@ -316,6 +315,14 @@ impl Run<'_> {
         for destination in changes.destinations.iter().filter(|it| it.wanted.kind != Kind::Copy) {
             self.create(destination).await?;
         }
+        if pipeline.record.phase == Phase::Changing {
+            // The interrupted change may have stored a configuration with which its connector failed.
+            let is_kept =
+                |name: &&String| changes.removed.iter().all(|it| &it.stored.name != *name);
+            for name in pipeline.connectors().map(|it| &it.name).filter(is_kept) {
+                self.restart_failed(name).await?;
+            }
+        }
         self.offer_clearing(hidden).await;
         self.read_again().await
     }
@@ -356,13 +363,20 @@ impl Run<'_> {
 
     /// Starts a connector that this change has created, also if its first start has failed.
     async fn start(&self, name: &str) -> Result<()> {
-        let api = self.context.api;
-        let status = Watch::new(api, name).status().await?;
-        if failure(name, &status, RETRY).is_some() {
-            let config = api.get(&highwater_control::server::path(name, "/config")).await?;
-            return self.reconfigure(name, &config).await;
+        if self.restart_failed(name).await? {
+            return Ok(());
         }
-        settled(&resume(api, name, true).await?).await
+        settled(&resume(self.context.api, name, true).await?).await
+    }
+
+    /// Restarts a connector if it has failed. Returns true if it had.
+    async fn restart_failed(&self, name: &str) -> Result<bool> {
+        let api = self.context.api;
+        if failure(name, &Watch::new(api, name).status().await?, RETRY).is_none() {
+            return Ok(false);
+        }
+        let config = api.get(&highwater_control::server::path(name, "/config")).await?;
+        self.reconfigure(name, &config).await.map(|()| true)
     }
 
     async fn create(&self, destination: &DestinationChange<'_>) -> Result<()> {

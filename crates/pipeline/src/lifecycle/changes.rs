@@ -276,10 +276,13 @@ impl<'a> Comparison<'a, '_> {
         part: &WantedPart,
         changes: &Changes<'_>,
     ) -> Result<()> {
-        let begin = match (setting(after, WEBHOOK_MODE), &changes.source.before) {
+        let is_resumed = self.pipeline.record.starting.contains(&self.pipeline.name);
+        let is_new_trail =
+            changes.source.before.is_none() || is_resumed && changes.source.is_empty();
+        let begin = match (setting(after, WEBHOOK_MODE), is_new_trail) {
             // A new trail has no history, and the first changes may precede the webhook's start.
-            ("events", None) => "earliest",
-            ("events", Some(_)) => "now",
+            ("events", true) => "earliest",
+            ("events", false) => "now",
             ("", _) if after.contains_key("begin") => return Ok(()),
             ("", _) => {
                 let suggestion =

@@ -129,6 +129,9 @@ async fn remains(
             topics_read(other).into_iter().chain(other.auxiliary_topics.iter().map(String::as_str)),
         );
     }
+    // A reader of a trail needs its table descriptions.
+    let schemas: Vec<_> = used.iter().map(|topic| format!("{topic}.schema")).collect();
+    used.extend(schemas.iter().map(String::as_str));
     let topics = list.topics.iter().map(|topic| topic.name.clone());
     let (kept, topics): (BTreeSet<_>, _) = topics
         .filter(|topic| is_own_topic(context.kinds, pipeline, topic))
@@ -258,6 +261,15 @@ async fn remove_source(
         api.operator().warn(&format!("the source was not cleaned up: {}", error.what));
         Ok(())
     };
+    if pipeline.source.is_none() && database.is_none() {
+        // The server remembers the slot of a connector that somebody else has deleted.
+        existing(api.call(Method::DELETE, &path(name, "?release=true"), None).await)
+            .map(drop)
+            .or_else(failed)?;
+        api.operator().warn(&format!(
+            "connector {name} was already deleted, so a publication that it had stays in the source"
+        ));
+    }
     let mut keeps_position = objects.iter().any(|object| object.is_position && object.is_adopted);
     if pipeline.source.is_some() && !keeps_position {
         let released = existing(api.call(Method::DELETE, &path(name, "?release=true"), None).await);

@@ -17,16 +17,16 @@ use serde_json::json;
 
 use super::changes::{Change, Changes, DestinationChange};
 use super::discover::{Kind, Member};
-use super::listed;
-use super::names::{Catalog, compiled};
+use super::names::{Catalog, Column, compiled};
 use super::selection::{Lists, is_opaque, missing_from, names_of};
 use super::wanted::{WEBHOOK_MODE, WEBHOOK_URL};
+use super::{listed, refused};
 
 /// The pattern of all tables.
 const ALL: &str = ".*";
 
 /// The starts of the settings that can hide values or leave out changes, apart from the three lists.
-const FILTERS: [&str; 18] = [
+const VALUE_FILTERS: [&str; 10] = [
     "column.include.",
     "column.mask.",
     "column.truncate.",
@@ -34,12 +34,16 @@ const FILTERS: [&str; 18] = [
     "field.exclude.",
     "transforms",
     "predicates",
-    "schema.include.",
-    "schema.exclude.",
-    "database.exclude.",
     "skipped.operations",
     "snapshot.select.",
     "publication.name",
+];
+
+/// The starts of the settings that filter, but whose change needs no second read.
+const TABLE_FILTERS: [&str; 8] = [
+    "schema.include.",
+    "schema.exclude.",
+    "database.exclude.",
     "topics",
     "snow.table",
     "snow.sink.field.",
@@ -299,7 +303,7 @@ impl Planner<'_> {
     fn filters(&mut self, part: &str, readers: &str, change: &Change, needs_rows: bool) {
         let Some(before) = &change.before else { return };
         let is_filter = |key: &String| {
-            FILTERS.iter().any(|start| key.starts_with(start))
+            VALUE_FILTERS.iter().chain(&TABLE_FILTERS).any(|start| key.starts_with(start))
                 || is_opaque(before, key)
                 || is_opaque(&change.after, key)
         };
@@ -316,11 +320,9 @@ impl Planner<'_> {
             format!("Change or lift the mask on {list} for {readers}.")
         });
         let others: Vec<_> = keys.iter().filter(|key| !is_mask(key)).cloned().collect();
-        let widens_rows = others.iter().any(|key| {
-            key.starts_with("column.include.")
-                || key.starts_with("field.")
-                || key.starts_with("http.")
-        });
+        // The source reads a table that joins by itself, and a new topic is read from its start.
+        let widens_rows =
+            others.iter().any(|key| !TABLE_FILTERS.iter().any(|start| key.starts_with(start)));
         self.say(Effect::Reveal, part, others, |list| {
             format!("Filter differently with {list}. This can reveal values to {readers}, or stop their updates.")
         });
@@ -342,7 +344,8 @@ impl Planner<'_> {
         self.say(Effect::Change, part, keys.clone(), |list| {
             format!("Change {list} of destination {key}.")
         });
-        let moves = self.own_moves(&before, &after)?;
+        self.refuse_moved_exclusion(key, &missing_from(&after.columns, &before.columns))?;
+        let moves = self.own_moves(kind, &before, &after)?;
         self.say(Effect::Reveal, part, moves.revealed, |list| {
             format!("Send {list} to {key}, which left that out.")
         });
@@ -380,8 +383,21 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Fails if a destination stops hiding a column that the source only now begins to hide, because
+    /// it would get the values that it has not read yet.
+    fn refuse_moved_exclusion(&self, key: &str, lifted: &[String]) -> Result<(), CommandError> {
+        let (lifted, hidden) = (compiled(lifted), compiled(&self.effects.hidden));
+        let mut columns = self.catalog.iter().flat_map(|it| &it.columns).map(Column::full_name);
+        columns.find(|it| lifted.matches(it) && hidden.matches(it)).map_or(Ok(()), |column| {
+            Err(refused(
+                safe(format!("{key} would get the values of {column} that the trail still has")),
+                "keep the column in both lists, and remove it from the destination's when that has caught up",
+            ))
+        })
+    }
+
     /// Returns the tables that a destination gains and loses by its own lists.
-    fn own_moves(&self, before: &Lists, after: &Lists) -> Result<Moves, CommandError> {
+    fn own_moves(&self, kind: Kind, before: &Lists, after: &Lists) -> Result<Moves, CommandError> {
         let Some(Catalog { tables: all, .. }) = self.catalog else {
             return Ok(Moves::of_entries(before, after));
         };
@@ -401,12 +417,14 @@ impl Planner<'_> {
                 |entry: &String| compiled(std::slice::from_ref(entry)).unmatched(&names).is_empty();
             names_of(&entries.into_iter().filter(|entry| !matches(entry)).collect::<Vec<_>>())
         };
-        let unhidden = vanished(missing_from(&after.exclude_tables, &before.exclude_tables));
+        let lifted = missing_from(&after.exclude_tables, &before.exclude_tables);
+        // So can any other entry. A copy reports such a table itself, but a webhook does not.
+        let unhidden = if kind == Kind::Webhook { names_of(&lifted) } else { vanished(lifted) };
         if !unhidden.is_empty() {
             moves.gained.push("all tables".to_owned());
             moves.patterns.push(ALL.to_owned());
         }
-        moves.revealed.extend(unhidden);
+        moves.revealed.extend(missing_from(&moves.revealed, &unhidden));
         if !after.tables.is_empty() {
             moves.lost.extend(vanished(missing_from(&after.tables, &before.tables)));
         }

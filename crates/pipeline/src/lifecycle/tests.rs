@@ -377,9 +377,10 @@ proptest! {
         for file in &files {
             let (effects, next) = match server.plan(&kinds, &file.text()) {
                 Ok(planned) => planned,
-                // A destination names a table that the source leaves out.
+                // A destination names a table that the source leaves out, or an exclusion moves to the source.
                 Err(error) => {
-                    prop_assert!(error.what.contains("the pipeline has no"), "{error:?}");
+                    let causes = ["the pipeline has no", "that the trail still has"];
+                    prop_assert!(causes.iter().any(|it| error.what.contains(it)), "{error:?}");
                     continue;
                 }
             };
@@ -463,5 +464,37 @@ fn only_a_setting_that_the_file_had_is_removed_and_a_lifted_mask_needs_consent()
     for moved in ["u@h2/d", "u@h:5433/d", "u@h/d2"] {
         let error = server.plan(&kinds, &file("").replace("u@h/d", moved)).err().unwrap();
         assert_eq!(error.code, REFUSED, "{moved}");
+    }
+}
+
+#[test]
+fn an_exclusion_cannot_move_to_the_source_in_one_change() {
+    let kinds = kinds();
+    let file = |source: &str, copy: &str| {
+        format!(
+            "name: shop\nsource: {{url: 'postgres://u@h/d', exclude_columns: [{source}]}}\n\
+             destinations: {{copy: {{url: 'fake:copy', exclude_columns: [{copy}]}}}}"
+        )
+    };
+    let (_, server) = Fake::default().plan(&kinds, &file("", "a.x")).unwrap();
+    assert_eq!(server.plan(&kinds, &file("x", "")).err().unwrap().code, REFUSED);
+    let (_, server) = server.plan(&kinds, &file("x", "a.x")).unwrap();
+    server.plan(&kinds, &file("x", "")).unwrap();
+}
+
+#[test]
+fn a_lifted_filter_of_changes_reads_the_tables_again() {
+    let kinds = kinds();
+    let file = |settings: &str| {
+        format!(
+            "name: shop\nsource: {{url: 'postgres://u@h/d', settings: {{{settings}}}}}\n\
+             destinations: {{copy: {{url: 'fake:copy'}}}}"
+        )
+    };
+    for filter in
+        ["skipped.operations: u", "transforms: mask", "snapshot.select.statement.overrides: a"]
+    {
+        let (_, server) = Fake::default().plan(&kinds, &file(filter)).unwrap();
+        assert!(server.plan(&kinds, &file("")).unwrap().0.reads.contains(".*"), "{filter}");
     }
 }

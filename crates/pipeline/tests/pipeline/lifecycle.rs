@@ -56,6 +56,11 @@ async fn a_creation_continues_after_a_crash_at_any_change() {
         apply(&world, "new", FIRST, false).await.unwrap();
         assert_eq!(running(&world), ["new", "new-hook", "new-sink", "new-app"], "point {point}");
         assert!(world.state().has_call("prepare"), "point {point}");
+        assert_eq!(
+            world.state().connector("new-hook").config["begin"],
+            "earliest",
+            "point {point}"
+        );
         assert_eq!(apply(&world, "new", FIRST, false).await.unwrap(), PlanState::Unchanged);
     }
 }
@@ -102,5 +107,17 @@ async fn a_deletion_continues_after_a_crash_at_any_change() {
             state.connectors.is_empty() && state.streams.is_empty() && state.records.is_empty()
         );
         assert_eq!(state.topics, ["gone_too"], "point {point}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_earlier_file_removes_the_setting_of_an_interrupted_change() {
+    for point in 0.. {
+        let world = world();
+        apply(&world, "back", FIRST, false).await.unwrap();
+        let change = async { apply(&world, "back", &second(), true).await.map(drop) };
+        let Some(_) = world.disturb(Fault::Crash, point, change).await else { break };
+        apply(&world, "back", FIRST, true).await.unwrap();
+        assert!(world.state().connector("back").config["a"].is_null(), "point {point}");
     }
 }
