@@ -27,7 +27,9 @@ fn written_paths(place: &Path) -> BTreeSet<String> {
         return entries.flat_map(|entry| written_paths(&entry.unwrap().path())).collect();
     }
     let code = std::fs::read_to_string(place).unwrap();
-    code.split('"').filter_map(|literal| literal.strip_prefix(PREFIX)).map(pattern).collect()
+    let paths = code.split('"').filter_map(|literal| literal.strip_prefix(PREFIX));
+    // A final slash marks the common start of several routes.
+    paths.filter(|path| !path.ends_with('/')).map(pattern).collect()
 }
 
 #[test]

@@ -59,6 +59,7 @@ fn a_mistake_has_its_line_and_a_suggestion_but_no_secret() {
         ("${env:SHOP_PASSWORD}", "“s3cret”", 4, "use \""),
         ("app@db1", "app:s3cret@db1", 4, "remove it from the url"),
         ("schema: full", "password:s3cret", 8, "space after"),
+        ("schema: full", "secret: ab,s3cret", 8, "quotes"),
         ("schema: full", "schema: ful", 8, "full"),
         ("\"${file:secrets/db2}\"", "${file:db2}", 8, "in quotes"),
         ("  lake:", "  replica:", 9, "keep only one"),

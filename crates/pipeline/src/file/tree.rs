@@ -110,6 +110,13 @@ fn syntax_error(text: &str, error: &ScanError) -> Mistake {
     Mistake::new(line, cause.to_string(), suggestion)
 }
 
+/// Returns true if the last member is on `line`, and has a value without quotes.
+fn ends_with_plain_text(members: &[(String, Node)], line: usize) -> bool {
+    members.last().is_some_and(|(_, node)| {
+        node.line == line && matches!(node.content, Content::Text { is_plain: true, .. })
+    })
+}
+
 struct Reader {
     events: std::vec::IntoIter<(Event<'static>, usize)>,
     /// The anchored nodes with their sizes.
@@ -183,6 +190,11 @@ impl Reader {
             };
             match (key.as_str(), self.node(depth + 1)?.map_or(Content::Null, |it| it.content)) {
                 ("<<", Content::Map(shared)) => merged.extend(shared),
+                // The key may be the rest of a password, so it is not shown.
+                (_, Content::Null) if key != "stream" && ends_with_plain_text(&members, line) => {
+                    let cause = "a comma ends a value, or a key has none";
+                    return Err(Mistake::new(line, cause, QUOTE));
+                }
                 _ if !keys.insert(key.clone()) => {
                     let cause = format!("the key {} is repeated", super::fields::shown(&key));
                     return Err(Mistake::new(line, cause, "keep only one"));

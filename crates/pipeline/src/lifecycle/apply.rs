@@ -288,6 +288,8 @@ impl Run<'_> {
     async fn change(&mut self, checked: &mut Checked, hidden: &[String]) -> Result<()> {
         let Self { context, pipeline, changes, .. } = *self;
         let (api, name) = (context.api, pipeline.name.as_str());
+        // Afterwards, the source no longer describes these columns.
+        self.offer_clearing(hidden).await;
         for member in &changes.removed {
             remove_member(context, member).await?;
         }
@@ -323,7 +325,6 @@ impl Run<'_> {
                 self.restart_failed(name).await?;
             }
         }
-        self.offer_clearing(hidden).await;
         self.read_again().await
     }
 
