@@ -66,6 +66,8 @@ class Files(ShopTest):
         ]:
             self.write(destinations, **source | wrong)
             self.assertRegex(self.apply(code=3), expected)
+        self.write({"one": self.login("copy"), "two": self.login("copy") | {"tables": ["orders"]}})
+        self.assertRegex(self.apply(code=3), "two and one would both write .*orders")
         self.write({"hook": {"url": "http://127.0.0.1:1/hook", "mode": "copy"}})
         self.assertIn("allowed_urls", self.apply(code=3))
 

@@ -18,6 +18,7 @@ use serde_json::{Map, Value, json};
 use super::changes::{Change, Changes, DestinationChange};
 use super::discover::{Kind, Pipeline};
 use super::names::{Catalog, Column, confirm};
+use super::overlap::refuse_overlap;
 use super::selection::Lists;
 use super::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
 use super::{Context, refused};
@@ -101,6 +102,14 @@ impl Checks<'_> {
             checked.copies.push((index, copy.map_err(|error| self.located(part, error))?));
         }
         adopt_settings(changes, &mut checked.copies);
+        if !checked.copies.is_empty() {
+            refuse_overlap(
+                self.context.kinds,
+                self.wanted.spec,
+                changes,
+                checked.catalog.as_ref(),
+            )?;
+        }
         Ok(checked)
     }
 

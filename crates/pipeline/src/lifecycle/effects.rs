@@ -467,6 +467,15 @@ impl Planner<'_> {
             Kind::Sink => format!("Add destination {key}, the connector {part}."),
         };
         self.effects.steps.push(step(Effect::Create, part, tables, sentence));
+        if wanted.spec.overwrite {
+            let source = Lists::of(&self.changes.source.after, self.changes.form);
+            let hidden = names_of(&[&source.columns[..], &lists.columns].concat());
+            self.say(Effect::Hide, part, hidden, |list| {
+                format!(
+                    "Rows that {key} already has keep their values of {list}. Clear them there."
+                )
+            });
+        }
         Ok(())
     }
 }

@@ -22,6 +22,7 @@ mod discover;
 mod effects;
 mod export;
 mod names;
+mod overlap;
 mod platform;
 mod record;
 mod selection;
@@ -38,7 +39,7 @@ use highwater_control::text::{safe, segment};
 pub use apply::{apply, plan};
 pub use delete::delete;
 pub use platform::{Context, Notes, Platform, StoredConnector};
-pub use record::applied_files;
+pub use record::{applied_files, is_changing};
 pub use status::{export, list, pause, resume, show};
 pub use verify::{Verified, verify};
 

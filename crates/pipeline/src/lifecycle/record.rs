@@ -108,6 +108,12 @@ pub fn applied_files(records: &BTreeMap<String, Value>) -> BTreeMap<String, Stri
     records.iter().filter_map(|(name, it)| Some((name.clone(), Record::read(it).file?))).collect()
 }
 
+/// Returns true if a stored record belongs to an unfinished change, whose snapshots may not have
+/// been requested yet.
+pub fn is_changing(record: &Value) -> bool {
+    Record::read(record).phase == Phase::Changing
+}
+
 pub(super) fn digest_of(value: &Value) -> String {
     hex(digest(&SHA256, value.to_string().as_bytes()).as_ref())
 }

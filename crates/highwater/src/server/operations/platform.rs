@@ -98,7 +98,12 @@ impl Platform for LocalPlatform<'_> {
     }
 
     async fn delete_group(&self, group: &str) -> Result<(), CommandError> {
-        let deleted = self.caller.operations.host.cluster().admin.delete_group(group).await;
-        deleted.map(drop).map_err(|error| change_failure(&error, "highwater status"))
+        let cluster = self.caller.operations.host.cluster();
+        let deleted = async {
+            // The member of a killed server stays until its session expires.
+            cluster.admin.remove_own_members(group).await?;
+            cluster.admin.delete_group(group).await
+        };
+        deleted.await.map(drop).map_err(|error| change_failure(&error, "highwater status"))
     }
 }

@@ -15,6 +15,7 @@ use highwater_kafka::OffsetSpec;
 use highwater_pipeline::audit::{
     AuditServer, Hindrance, Ledger, Observation, Schedule, Side, is_worth_storing, step,
 };
+use highwater_pipeline::lifecycle::is_changing;
 use highwater_reports::{AUDIT_OVERVIEW, audit_overview, delay_of};
 use highwater_worker::{EffectiveSettings, Worker};
 use jiff::Timestamp;
@@ -234,6 +235,10 @@ impl AuditServer for SinkView<'_> {
             if let Some(state) = delay {
                 return Err(Hindrance::Waiting(format!("connector {name} has the state {state}")));
             }
+        }
+        let record = self.source.and_then(|name| self.worker.pipeline_records().remove(name));
+        if record.as_ref().is_some_and(is_changing) {
+            return Err(Hindrance::Waiting("a change of the pipeline has not finished".to_owned()));
         }
         Ok(())
     }
