@@ -104,4 +104,4 @@ class ShopTest(unittest.TestCase):
         objects = self.sql("SELECT slot_name FROM pg_replication_slots; SELECT pubname FROM pg_publication")
         bookkeeping = self.sql("SELECT tablename FROM pg_tables WHERE tablename LIKE 'highwater%'", "copy")
         names = [it["name"] for it in topics + streams if not it["name"].startswith(("highwater.", "__"))]
-        return names + self.server.rest("GET", "/connectors") + objects.split() + bookkeeping.split()
+        return [*names, *self.server.rest("GET", "/connectors"), *objects.split(), *bookkeeping.split()]

@@ -20,11 +20,14 @@ class Sequences(ShopTest):
         seed = int(os.environ.get("HW_SEED", "1"))
         self.draw = random.Random(seed)
         self.serve()
-        present = set()
+        own = {}
         for step in range(int(os.environ.get("HW_CASES", "8"))):
             source = self.selection(list(TABLES))
-            present.add(self.draw.choice(COPIES))
-            own = {name: self.selection(source["tables"], source["exclude_columns"]) for name in sorted(present)}
+            # An exclusion cannot move from a destination to the source in one change.
+            taken = {column for lists in own.values() for column in lists["exclude_columns"]}
+            source["exclude_columns"] = [it for it in source["exclude_columns"] if it not in taken]
+            names = sorted({*own, self.draw.choice(COPIES)})
+            own = {name: self.selection(source["tables"], source["exclude_columns"]) for name in names}
             self.write({name: self.login(name) | lists for name, lists in own.items()}, **source)
             with self.subTest(seed=seed, step=step, file=self.file.read_text()):
                 self.apply_through_a_kill()
@@ -38,12 +41,14 @@ class Sequences(ShopTest):
     def selection(self, offered, hidden=()):
         tables = sorted(self.draw.sample(offered, self.draw.randint(1, len(offered))))
         columns = [f"{table}.{TABLES[table][-1]}" for table in tables]
-        return {"tables": tables, "exclude_columns": [it for it in columns if it not in hidden and self.draw.random() < 0.3]}
+        excluded = [it for it in columns if it not in hidden and self.draw.random() < 0.3]
+        return {"tables": tables, "exclude_columns": excluded}
 
     def apply_through_a_kill(self):
         if self.draw.random() < 0.5:
             command = ["highwater", "pipeline", "apply", self.file, "--yes"]
-            with subprocess.Popen(command, env=self.server.environment(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
+            quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+            with subprocess.Popen(command, env=self.server.environment(), **quiet):
                 time.sleep(self.draw.random() * 3)
                 self.server.kill()
             self.serve()

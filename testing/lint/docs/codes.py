@@ -75,7 +75,7 @@ NOT_CODES = {
     "log_start", "next_offset", "op_ts", "op_type", "qual_table", "record_id", "records_sent",
     "snapshot_begin", "snapshot_end", "source_type", "topic_id", "until_offset",
     "current_ts", "current_ts_us", "held_back", "op_ts_us", "primary_keys", "omits_nulls",
-    "held_by", "producer_id", "transactional_id", "slowest_clients", "schema_change", "table_id",
+    "held_by", "producer_id", "transactional_id", "slowest_clients", "schema_change", "table_id", "hidden_values",
 }  # fmt: skip
 NOT_CODE_PREFIXES = ("HIGHWATER_", "highwater_", "HW_")
 # Made of a number: HTTP_404 and the like.
