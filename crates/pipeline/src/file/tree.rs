@@ -95,9 +95,13 @@ fn readable(text: &str) -> String {
 fn syntax_error(text: &str, error: &ScanError) -> Mistake {
     let line = error.marker().line().min(text.lines().count().max(1));
     let source = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
-    let suggestion = if source.trim_start_matches(' ').starts_with('\t') {
-        "indent with spaces, not with tabs"
-    } else if source.contains("${") {
+    // After a value without quotes, the parser reports a tab at the line of that value.
+    let has_tab = |own: &str| own.trim_start_matches(' ').starts_with('\t');
+    if let Some(later) = text.lines().skip(line.saturating_sub(1)).take(2).position(has_tab) {
+        let cause = "the line is indented with a tab";
+        return Mistake::new(line + later, cause, "indent with spaces, not with tabs");
+    }
+    let suggestion = if source.contains("${") {
         "inside braces or brackets, put a reference in quotes, as in \"${env:NAME}\""
     } else if source.contains('\\') {
         "put a value with a backslash in single quotes"
