@@ -87,6 +87,8 @@ class Slow(HiddenHistoryTest):
         self.hook("again")
         self.receives("again", "first", "between", "other")
         self.assertNotIn("SECRET", self.sent("again"))
+        status = f"/connectors/{self.name}-again/status"
+        self.wait("the sink warns", lambda: "SINK_HISTORY_INCOMPLETE" in str(self.server.rest("GET", status)))
 
     def test_a_source_without_snapshots(self):
         self.capture({"snapshot.mode": "no_data"})

@@ -62,8 +62,12 @@ impl StartSearch {
         let stored = stored.map_err(|error| log_error(&error))?;
         let committed = self.shared.cluster.admin.group_offsets(&self.group).await;
         let is_new = !committed.map_err(|error| log_error(&error))?.contains_key(&self.partition);
-        let is_new = is_new || self.succeeds_deleted_sink().await?;
-        let begin = self.begin.filter(|_| is_new || self.is_rewound);
+        let is_successor = !is_new && self.succeeds_deleted_sink().await?;
+        if is_successor && self.begin == Some(Begin::Now) && !self.is_rewound {
+            // No snapshot replaces the changes that such a sink would skip.
+            return Ok(PartitionStart { reads_hidden: true, ..PartitionStart::default() });
+        }
+        let begin = self.begin.filter(|_| is_new || is_successor || self.is_rewound);
         if let Some(SinkStart { topic_id, from, until, is_incomplete }) = stored {
             if begin.is_none() && Some(topic_id) == trail_id && self.position >= from {
                 return Ok(PartitionStart { is_incomplete, ..self.resume(until).await? });
@@ -101,10 +105,16 @@ impl StartSearch {
         let topic_id =
             self.trail_id().await.map_err(|error| log_error(&error))?.unwrap_or_default();
         let until = filter.until();
-        self.store(Some(&SinkStart { topic_id, from: offset, until, is_incomplete: false }))
-            .await?;
+        // If the receiver is that of the deleted sink, it never gets the deletes in between.
+        let is_incomplete = is_successor && !self.is_rewound && begin != Some(Begin::Complete);
+        self.store(Some(&SinkStart { topic_id, from: offset, until, is_incomplete })).await?;
         tracing::info!(topic, offset, "the sink starts from the newest snapshot of each table");
-        Ok(PartitionStart { offset: Some(offset), filter, ..PartitionStart::default() })
+        Ok(PartitionStart {
+            offset: Some(offset),
+            filter,
+            is_incomplete,
+            ..PartitionStart::default()
+        })
     }
 
     /// Returns true if the group's offset was left by a deleted sink, and hidden values follow it.

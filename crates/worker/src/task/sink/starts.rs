@@ -61,7 +61,7 @@ impl Starts {
     pub(super) fn add_facts(&self, facts: &mut Vec<Fact>) {
         if let Some(topics) = self.topics(|start| start.reads_hidden) {
             let warning = format!(
-                "begin=earliest delivers the history of {topics}, which may hold tables, columns or \
+                "the sink delivers the history of {topics}, which may hold tables, columns or \
                  values that its source hides today; a restart of the sink ends this warning"
             );
             add_warning(facts, warning);
