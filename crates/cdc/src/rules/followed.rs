@@ -14,13 +14,17 @@ pub(super) struct FollowedNames {
     by_id: HashMap<String, Names>,
     /// The names of each name's latest holder, as of the time that it held the name.
     by_name: HashMap<String, Names>,
+    /// The id of each name's latest holder.
+    holders: HashMap<String, String>,
 }
 
 impl FollowedNames {
     /// Notes a table's current name, and returns all its names.
     pub(super) fn note(&mut self, id: Option<&str>, name: &str) -> Names {
         let mut names = self.of(id).cloned().unwrap_or_default();
-        if !names.contains(name) {
+        // A migration that is rolled back returns a name which another table has had since.
+        let last = id.and_then(|id| self.holders.insert(name.to_owned(), id.to_owned()));
+        if !names.contains(name) || last.is_some_and(|last| Some(last.as_str()) != id) {
             names = self.by_name.get(name).cloned().unwrap_or(names);
             names.insert(name.to_owned());
         }
@@ -47,6 +51,7 @@ mod tests {
             ("1a 1b 2b", "ab"),
             ("1a 1b 2a", "a"),
             ("1a 2t 1o 2a", "a"),
+            ("1a 2t 1o 2a 2t 1a", "a"),
             ("1a 2b 1t 2a 1b", "b"),
             ("1a 1o 2a 2o", "ao"),
         ] {

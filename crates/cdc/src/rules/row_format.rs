@@ -21,11 +21,20 @@ pub struct RowFormat<'a> {
 }
 
 impl RowFormat<'_> {
-    /// Rewrites a row image or key. A value that is not an object becomes an empty object.
+    /// Rewrites a row image. A value that is not an object becomes an empty object.
     pub fn write(&self, row: &RawValue) -> String {
+        self.write_kept(row, |column| !self.masks.removes(self.table, self.aliases, column))
+    }
+
+    /// Rewrites a key. It keeps a removed column with a masked value, because the rest of a chosen
+    /// key would pass for a whole one.
+    pub fn write_key(&self, key: &RawValue) -> String {
+        self.write_kept(key, |_| true)
+    }
+
+    fn write_kept(&self, row: &RawValue, is_kept: impl Fn(&str) -> bool) -> String {
         let columns = Image::parse(row).into_iter().flat_map(|image| image.0);
-        let columns =
-            columns.filter(|(column, _)| !self.masks.removes(self.table, self.aliases, column));
+        let columns = columns.filter(|(column, _)| is_kept(column));
         let members = columns.map(|(column, json)| {
             let value = self.value(&column, json);
             format!("{}:{}", Value::from(column), value.as_deref().unwrap_or(json))

@@ -31,7 +31,7 @@ pub(super) fn record(
     // Without a description, a masked key column is not recognised after a rename.
     let shows_keys = !has_masks || format.aliases.is_some();
     let rewritten_key =
-        |key: &[u8]| Some(Bytes::from(format.write(key_columns(key).filter(|_| shows_keys)?)));
+        |key: &[u8]| Some(Bytes::from(format.write_key(key_columns(key).filter(|_| shows_keys)?)));
     let headers = original.headers.iter().filter_map(|(name, value)| {
         let value = match name.as_str() {
             NEW_KEY_HEADER | OLD_KEY_HEADER => rewritten_key(value)?,
