@@ -194,7 +194,11 @@ impl Narrower {
             if let Some(change) = change.as_mut().filter(|_| is_new) {
                 change.actions.retain(|it| !matches!(it, SchemaAction::TableRenamed { .. }));
             }
-            if is_plain && (is_entering || !verdict.hidden.is_empty()) {
+            let has_statement = || {
+                self.selector.lock().selection().lists_columns()
+                    && original.value.as_deref().and_then(record::statement_of).is_some()
+            };
+            if is_plain && (is_entering || !verdict.hidden.is_empty() || has_statement()) {
                 let record = record::narrowed(original, &event, change, &verdict);
                 narrowed.record = Some(SinkRecord::raw(record.ok_or_else(|| foreign(original))?));
             }

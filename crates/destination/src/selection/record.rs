@@ -3,6 +3,7 @@
 use highwater_cdc::decode::{ChangeEvent, Image, key_columns};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
 use highwater_connector::{ColumnStates, LogRecord, STATES_HEADER};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::selector::Verdict;
@@ -15,6 +16,24 @@ pub(super) fn hidden_key<'a>(verdict: &'a Verdict, event: &ChangeEvent<'_>) -> O
         verdict.table.key_columns().any(|own| own == *name)
             || key.as_ref().is_some_and(|key| key.value(name).is_some())
     })
+}
+
+/// Returns the statement that caused a change, if its source includes it. It can quote any table's
+/// values.
+pub(super) fn statement_of(value: &[u8]) -> Option<&RawValue> {
+    #[derive(Deserialize)]
+    struct Envelope<'a> {
+        #[serde(borrow)]
+        source: Source<'a>,
+    }
+    #[derive(Deserialize)]
+    struct Source<'a> {
+        #[serde(borrow)]
+        query: Option<&'a RawValue>,
+    }
+    // Most records have none, and need no second parse.
+    let text = std::str::from_utf8(value).ok().filter(|text| text.contains(r#""query":""#))?;
+    serde_json::from_str::<Envelope<'_>>(text).ok()?.source.query
 }
 
 /// Returns the record without the hidden columns, or `None` if it is malformed. `event` must have
@@ -32,6 +51,7 @@ pub(super) fn narrowed(
     }
     // A statement can quote a column's default or a partition's bounds.
     edits.extend(envelope.ddl.map(|statement| (statement, b"null".to_vec())));
+    edits.extend(statement_of(value).map(|statement| (statement, b"null".to_vec())));
     if let Some((json, change)) = envelope.schema_change.zip(change) {
         edits.push((json, serde_json::to_vec(&narrowed_change(change, verdict)).ok()?));
     }
@@ -91,4 +111,16 @@ fn narrowed_change(mut change: SchemaChange, verdict: &Verdict) -> SchemaChange 
         _ => true,
     });
     change
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_statement_of_the_source_block_is_found() {
+        let found = |value: &'static str| statement_of(value.as_bytes()).map(RawValue::get);
+        assert_eq!(found(r#"{"source":{"db":"a","query":"INSERT"}}"#), Some(r#""INSERT""#));
+        assert_eq!(found(r#"{"after":{"query":"a"},"source":{"query":null}}"#), None);
+    }
 }
