@@ -232,6 +232,7 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
         keys(|_, change| change.after.keys().cloned().chain(["begin".to_owned()]).collect());
     record.phase = Phase::Applied;
     record.starting.clear();
+    record.is_source_changed = false;
     record.reads.clear();
     record.approved.clear();
 }
@@ -276,6 +277,7 @@ impl Run<'_> {
         }
         self.record.phase =
             if self.is_starting(&pipeline.name) { Phase::Creating } else { Phase::Changing };
+        self.record.is_source_changed |= pipeline.source.is_some() && !changes.source.is_empty();
         self.record.reads.extend(effects.reads);
         self.record.store(context.platform, &pipeline.name).await?;
         Box::pin(self.change(checked, &effects.hidden)).await.map_err(interrupted)

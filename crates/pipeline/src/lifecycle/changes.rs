@@ -276,7 +276,8 @@ impl<'a> Comparison<'a, '_> {
         part: &WantedPart,
         changes: &Changes<'_>,
     ) -> Result<()> {
-        let is_resumed = self.pipeline.record.starting.contains(&self.pipeline.name);
+        let Pipeline { name, record, .. } = self.pipeline;
+        let is_resumed = record.starting.contains(name) && !record.is_source_changed;
         let is_new_trail =
             changes.source.before.is_none() || is_resumed && changes.source.is_empty();
         let begin = match (setting(after, WEBHOOK_MODE), is_new_trail) {

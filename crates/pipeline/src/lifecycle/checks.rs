@@ -57,13 +57,15 @@ impl Checks<'_> {
                 .is_none_or(|before| Lists::of(before, form) != Lists::of(&change.after, form))
                 || keys.iter().any(|key| key.starts_with("column.") || key.ends_with("clude.list"))
         };
+        let is_changed_copy =
+            |it: &DestinationChange<'_>| it.wanted.kind == Kind::Copy && !it.is_empty();
         let is_source_changed = !changes.source.is_empty();
         let has_other_tables = selects_otherwise(&changes.source, changes.form);
         let needs_catalog = has_other_tables
             || changes
                 .destinations
                 .iter()
-                .any(|it| is_new(it) || selects_otherwise(&it.change, None));
+                .any(|it| is_new(it) || selects_otherwise(&it.change, None) || is_changed_copy(it));
         if changes.source.before.is_none() {
             self.require_unused_trail(changes).await?;
         }

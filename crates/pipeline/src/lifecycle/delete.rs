@@ -262,12 +262,11 @@ async fn remove_source(
         Ok(())
     };
     if pipeline.source.is_none() && database.is_none() {
-        // The server remembers the slot of a connector that somebody else has deleted.
-        existing(api.call(Method::DELETE, &path(name, "?release=true"), None).await)
-            .map(drop)
-            .or_else(failed)?;
+        // Without the configuration, nothing proves that they are ours.
         api.operator().warn(&format!(
-            "connector {name} was already deleted, so a publication that it had stays in the source"
+            "connector {name} was already deleted, so its slot and publication may remain in the source; \
+             highwater doctor{} reports a slot",
+            url_flag(api)
         ));
     }
     let mut keeps_position = objects.iter().any(|object| object.is_position && object.is_adopted);

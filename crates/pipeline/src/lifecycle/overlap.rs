@@ -44,7 +44,8 @@ pub(super) fn refuse_overlap(
             None => names_of(&lists.tables),
         };
         let (kind, config) = (kinds.target(&copy.wanted.url)?, &copy.change.after);
-        let place = kind.place(config);
+        let mut place = kind.place(config);
+        place.mode = None;
         // An address that comes from a reference is not shown.
         let place = if place.address.is_some() {
             json!(place).to_string()

@@ -35,6 +35,9 @@ pub(super) struct Record {
     pub(super) known_keys: Keys,
     /// The connectors that an unfinished change has yet to start.
     pub(super) starting: BTreeSet<String>,
+    /// Whether an unfinished change has reconfigured the source, so that its trail has a history.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_source_changed: bool,
     /// Patterns of the tables that an unfinished change has yet to read again.
     pub(super) reads: BTreeSet<String>,
     /// The steps of an unfinished change that have consent.
@@ -65,6 +68,7 @@ impl Default for Record {
             keys: Keys::new(),
             known_keys: Keys::new(),
             starting: BTreeSet::new(),
+            is_source_changed: false,
             reads: BTreeSet::new(),
             approved: Vec::new(),
             held: Vec::new(),
