@@ -21,7 +21,7 @@ use crate::source::plan::{MAX_NAME, Plan, SourceRequest, name_for};
 use crate::source::spelling::Spelling;
 
 pub(super) const CLASS: &str = "connector.class";
-pub(super) const AUDIT: &str = "audit.enabled";
+pub(super) const AUDIT: &str = crate::audit::ENABLED;
 pub(super) const WEBHOOK_URL: &str = "http.url";
 pub(super) const WEBHOOK_MODE: &str = "http.mode";
 pub(super) const WEBHOOK_SECRET: &str = "http.signing.secrets";

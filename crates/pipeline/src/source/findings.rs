@@ -9,7 +9,7 @@ use highwater_control::server::findings::keys;
 use highwater_control::text::plain;
 use serde_json::Value;
 
-use super::plan::{EXCLUDED_COLUMNS, Plan, TABLES};
+use super::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, TABLES};
 
 /// The findings as they count for a requested configuration.
 pub(super) struct Review {
@@ -36,9 +36,13 @@ impl Review {
             return Err(CommandError::unchanged(Exit::Failed, "SOURCE_SILENT", what)
                 .remedy(remedy!["wait until its locks or its load have ended, then ", RETRY]));
         }
-        // A running connector only warns of these, but a mistyped list would stop capturing tables.
-        let tables_key = plan.key(TABLES);
-        if stored.is_some_and(|stored| stored[tables_key] != config[tables_key]) {
+        // A running connector only warns of these, but a mistyped list would stop capturing tables,
+        // or capture one that it was meant to exclude.
+        let [tables_key, excluded_key] = [TABLES, EXCLUDED_TABLES].map(|key| plan.key(key));
+        let excludes_others = plan.excludes_tables
+            && stored.is_none_or(|stored| stored[excluded_key] != config[excluded_key]);
+        if excludes_others || stored.is_some_and(|stored| stored[tables_key] != config[tables_key])
+        {
             let is_of_tables = |it: &&mut Value| {
                 // An earlier exclusion may belong to a removed table or a renamed column.
                 it["severity"] != "note"
@@ -157,6 +161,17 @@ mod tests {
                 json!({ "severity": "warning", "code": "PG_TABLE_MISSING", "keys": keys });
             let review =
                 Review::of(&plan, &json!({ TABLES: "a" }), Some(&json!({})), vec![finding]);
+            assert_eq!(review.unwrap().findings[0]["severity"], expected);
+        }
+    }
+
+    #[test]
+    fn only_a_new_exclusion_of_an_unknown_table_is_rejected() {
+        let plan = plan(&["postgres://u@h/d", "--exclude-tables", "a"]).unwrap();
+        let config = json!({ EXCLUDED_TABLES: "a" });
+        for (stored, expected) in [(None, "error"), (Some(&config), "warning")] {
+            let finding = json!({ "severity": "warning", "code": "PG_TABLE_MISSING" });
+            let review = Review::of(&plan, &config, stored, vec![finding]);
             assert_eq!(review.unwrap().findings[0]["severity"], expected);
         }
     }

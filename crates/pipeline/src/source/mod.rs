@@ -76,6 +76,9 @@ pub(crate) async fn checked_config(
         operator.report(Event::Findings(&review.findings));
         let next = if needs_password { with_password } else { review.next_step(kind) };
         prerequisites(&review.findings, next)?;
+        if plan.excludes_tables && !kind.is_queryable() {
+            operator.warn("the names of --exclude-tables cannot be confirmed, and a mistyped table is captured");
+        }
         if let Some(stored) = stored {
             Box::pin(consequences::report(api, plan, stored, &config)).await;
         }
