@@ -92,7 +92,7 @@ fn patch(input: &[u8]) {
 
 /// Fuzzes the parser of the stream definitions that are stored in the state topic.
 fn stored(input: &[u8]) {
-    let _ = store::parse(&read(Some(input), Vec::new()));
+    let _ = store::parse_stream("stream", &read(Some(input), Vec::new()));
 }
 
 /// Fuzzes the decoder of change records. The input has the `hw` header on its first line and the

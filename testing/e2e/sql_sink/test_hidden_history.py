@@ -22,8 +22,8 @@ class HiddenHistoryTest(test_baselines.BaselineTest):
     def sent(self, label):
         return str([sent.body for sent in self.receiver.requests if sent.path.endswith(label)])
 
-    def stream(self, begin):
-        url = f"ws://{self.server.http}/services/v2/stream/new?begin={begin}&heartbeat=30"
+    def stream(self, begin, name="new"):
+        url = f"ws://{self.server.http}/services/v2/stream/{name}?begin={begin}&heartbeat=30"
         with closing(WebSocket(url)) as socket:
             records = (record for message in socket.messages() for record in json.loads(message))
             return list(takewhile(lambda record: record.get("op_type") != "CAUGHT_UP", records))
@@ -34,6 +34,7 @@ class HiddenHistory(HiddenHistoryTest):
         self.capture()
         self.hook("old")
         self.receives("old", "first", "other")
+        self.highwater("stream", "create", "old", "--trail", self.name)
         # The destinations are created before the source has applied its new setting.
         self.highwater("connector", "stop", f"{self.name}-source")
         self.narrow("column.exclude.list=public.t.card")
@@ -51,8 +52,10 @@ class HiddenHistory(HiddenHistoryTest):
         self.assertEqual(self.trail().count("snapshot_begin"), 4)
 
         self.highwater("stream", "create", "new", "--trail", self.name)
-        self.assertRegex(str(self.stream("snapshot")), "^(?!.*SECRET)(?!.*hidden_values).*first")
-        self.assertRegex(str(self.stream("earliest")), "'hidden_values': True.*SECRET")
+        for begin in "snapshot", "earliest":
+            self.assertRegex(str(self.stream(begin)), "^(?!.*SECRET)(?!.*hidden_values).*first")
+        self.assertRegex(str(self.stream("2001-01-01T00:00:00Z&onGone=next")), "^(?!.*SECRET).*GAP")
+        self.assertRegex(str(self.stream("earliest", "old")), "'hidden_values': True.*SECRET")
         self.hook("history", begin="earliest")
         status = f"/connectors/{self.name}-history/status"
         self.wait("the sink warns", lambda: "hides today" in str(self.server.rest("GET", status)))

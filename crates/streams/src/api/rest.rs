@@ -217,11 +217,22 @@ async fn remove(
 
 /// Writes a stream's configuration to the state topic, then makes the stream available to clients.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
-    let topic = &service.config.state_topic;
-    store::store(service.log.as_ref(), topic, name, &resource).await.map_err(not_stored)?;
-    let stream = Stream::new(name, resource);
+    let earlier = service.registry.get(name).ok();
+    let skips = match earlier.filter(|earlier| earlier.resource.source() == resource.source()) {
+        Some(earlier) => earlier.skips_hidden_history,
+        None => has_hidden_history(service, &resource).await,
+    };
+    let (stream, topic) = (Stream::new(name, resource, skips), &service.config.state_topic);
+    store::store(service.log.as_ref(), topic, &stream).await.map_err(not_stored)?;
     service.registry.put(stream.clone());
     Ok(stream)
+}
+
+/// Also returns true if the answer is unknown, because each connection then asks again.
+async fn has_hidden_history(service: &Service, resource: &Resource) -> bool {
+    let baselines = service.config.baselines.as_deref().filter(|_| resource.reads_trail());
+    let Some(baselines) = baselines else { return false };
+    !matches!(baselines.hidden_before(&resource.source().topic).await, Ok(0))
 }
 
 fn not_stored(error: highwater_kafka::KafkaError) -> ApiError {

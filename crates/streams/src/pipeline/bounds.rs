@@ -59,6 +59,10 @@ pub(crate) async fn oldest(
     context: &StreamContext,
     log_start: i64,
 ) -> Result<Option<Edge>, KafkaError> {
+    // Its `pos` would lead into the hidden history.
+    if context.skips_hidden_history {
+        return Ok(None);
+    }
     let Some(record) = first_record(log, &context.source, log_start).await? else {
         return Ok(None);
     };

@@ -47,6 +47,8 @@ pub(crate) struct StreamContext {
     /// The value of the CloudEvents `source` attribute, or `None` if records are not wrapped in
     /// CloudEvents.
     pub(crate) event_source: Option<String>,
+    /// Whether the log may begin with records that the stream must not offer.
+    pub(crate) skips_hidden_history: bool,
     pub(crate) contract: ContractHash,
     pub(crate) sealer: Sealer,
 }
@@ -104,6 +106,7 @@ impl StreamContext {
             aliases: None,
             is_restricted: false,
             grants: None,
+            skips_hidden_history: false,
             event_source: None,
         }
     }

@@ -48,6 +48,9 @@ pub(crate) enum Notice {
 pub(crate) struct Stream {
     pub(crate) name: String,
     pub(crate) resource: Resource,
+    /// Whether the source already hid a part of the trail when the stream was created. The stream
+    /// then never starts a consumer there (rule R12).
+    pub(crate) skips_hidden_history: bool,
     pub(crate) checker: Checker,
     pub(crate) look_back: LookBackCache,
     notice: watch::Sender<Notice>,
@@ -112,10 +115,11 @@ impl SessionStatus {
 }
 
 impl Stream {
-    pub(crate) fn new(name: &str, resource: Resource) -> Arc<Self> {
+    pub(crate) fn new(name: &str, resource: Resource, skips_hidden_history: bool) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
             resource,
+            skips_hidden_history,
             checker: Checker::default(),
             look_back: LookBackCache::default(),
             notice: watch::Sender::new(Notice::Open),
@@ -240,7 +244,11 @@ impl Registry {
         let named = |unreadable: Unreadable| (unreadable.stream.clone(), unreadable);
         *self.unreadable.write() = stored.unreadable.into_iter().map(named).collect();
         for stream in stored.streams {
-            if !self.get(&stream.name).is_ok_and(|known| known.resource == stream.resource) {
+            let is_same = |known: Arc<Stream>| {
+                known.resource == stream.resource
+                    && known.skips_hidden_history == stream.skips_hidden_history
+            };
+            if !self.get(&stream.name).is_ok_and(is_same) {
                 self.put(stream);
             }
         }

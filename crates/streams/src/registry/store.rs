@@ -22,6 +22,8 @@ const VERSION: u8 = 1;
 struct Stored {
     v: u8,
     stream: Value,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    skips_hidden_history: bool,
 }
 
 /// A stored stream that this release cannot read. Requests for it are rejected; other streams are
@@ -83,8 +85,8 @@ pub(crate) async fn read(log: &dyn Log, topic: &str) -> Result<Restored, KafkaEr
     let newest = read_newest(log, topic).await?;
     let mut restored = Restored::default();
     for (name, record) in &newest {
-        match parse(record) {
-            Ok(resource) => restored.streams.push(Stream::new(name, resource)),
+        match parse_stream(name, record) {
+            Ok(stream) => restored.streams.push(stream),
             Err(detail) => restored.unreadable.push(unreadable(topic, name, record, detail)),
         }
     }
@@ -139,7 +141,7 @@ async fn read_newest(
     Ok(newest)
 }
 
-pub(crate) fn parse(record: &ReadRecord) -> Result<Resource, String> {
+pub(crate) fn parse_stream(name: &str, record: &ReadRecord) -> Result<Arc<Stream>, String> {
     let value = record.value.as_deref().unwrap_or_default();
     let stored: Stored = serde_json::from_slice(value).map_err(|error| error.to_string())?;
     if stored.v > VERSION {
@@ -148,17 +150,19 @@ pub(crate) fn parse(record: &ReadRecord) -> Result<Resource, String> {
             stored.v
         ));
     }
-    Resource::parse(&stored.stream).map_err(|problems| Problem::summary(&problems))
+    let resource =
+        Resource::parse(&stored.stream).map_err(|problems| Problem::summary(&problems))?;
+    Ok(Stream::new(name, resource, stored.skips_hidden_history))
 }
 
 /// Stores a stream, and returns once it is durable.
-pub(crate) async fn store(
-    log: &dyn Log,
-    topic: &str,
-    name: &str,
-    resource: &Resource,
-) -> Result<(), KafkaError> {
-    let stored = Stored { v: VERSION, stream: resource.to_json() };
+pub(crate) async fn store(log: &dyn Log, topic: &str, stream: &Stream) -> Result<(), KafkaError> {
+    let Stream { name, resource, skips_hidden_history, .. } = stream;
+    let stored = Stored {
+        v: VERSION,
+        stream: resource.to_json(),
+        skips_hidden_history: *skips_hidden_history,
+    };
     // A JSON value always serialises.
     log.put(topic, name, Some(serde_json::to_vec(&stored).unwrap_or_default())).await
 }

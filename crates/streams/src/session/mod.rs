@@ -109,7 +109,9 @@ impl Session {
             Processor::new(context.clone(), request.quality_of_service, start.dedup.clone());
         let mut processor =
             processor.sending(request.transactions).starting_from(start.snapshots.clone());
-        if start.gap.is_some() || !matches!(request.begin, Begin::Position(_) | Begin::Snapshot) {
+        let is_whole = matches!(request.begin, Begin::Position(_) | Begin::Snapshot)
+            || start.snapshots.is_some();
+        if start.gap.is_some() || !is_whole {
             processor.lose_track(start.transactions.clone());
         }
         Ok(Arc::new(ReadState {

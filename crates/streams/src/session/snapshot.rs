@@ -67,11 +67,27 @@ impl Snapshots<'_> {
         }
     }
 
+    /// Returns the first offset at which the stream may start a consumer.
+    pub(super) async fn floor(&self) -> Result<i64, ApiError> {
+        match self.stream.skips_hidden_history {
+            true => match self.hidden_before().await? {
+                i64::MAX => Err(pending("the source has yet to start with its new settings")),
+                offset => Ok(offset),
+            },
+            false => Ok(0),
+        }
+    }
+
+    /// Returns the offset before which the records predate the source's selection.
+    async fn hidden_before(&self) -> Result<i64, ApiError> {
+        let Ok(baselines) = self.baselines() else { return Ok(0) };
+        search(baselines.hidden_before(&self.context.source.topic)).await
+    }
+
     /// Returns true if the records from `offset` on are known to predate the source's selection.
     /// The answer is only a warning, so a failure does not reject the connection.
     pub(super) async fn has_hidden_values(&self, offset: i64) -> bool {
-        let Ok(baselines) = self.baselines() else { return false };
-        let hidden = timeout(WARNING_TIMEOUT, baselines.hidden_before(&self.context.source.topic));
+        let hidden = timeout(WARNING_TIMEOUT, self.hidden_before());
         matches!(hidden.await, Ok(Ok(before)) if offset < before)
     }
 

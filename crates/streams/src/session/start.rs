@@ -136,8 +136,26 @@ impl<'a> StartResolver<'a> {
         *self.edges.borrow_and_update()
     }
 
+    async fn floor(&self) -> Result<i64, ApiError> {
+        match self.snapshots {
+            Some(snapshots) => snapshots.floor().await,
+            None => Ok(0),
+        }
+    }
+
     async fn earliest(&mut self) -> Result<Start, ApiError> {
-        let mut start = Start::new("earliest", self.asked_edges().await?.log_start);
+        let (floor, edges) = (self.floor().await?, self.asked_edges().await?);
+        if edges.log_start < floor {
+            return match self.snapshot().await {
+                // Without a snapshot, the stream's metadata reports an incomplete history.
+                Err(error) if error.status.is_client_error() => {
+                    let _place = self.scans.acquire().await.ok();
+                    self.behind("earliest", Watermarks { last_stable: floor, ..edges }).await
+                }
+                start => start,
+            };
+        }
+        let mut start = Start::new("earliest", edges.log_start);
         if let Some(snapshots) = self.snapshots {
             start.begin.has_hidden_values = snapshots.has_hidden_values(start.begin.offset).await;
         }
@@ -171,18 +189,26 @@ impl<'a> StartResolver<'a> {
     }
 
     async fn at(&mut self, time: Timestamp, on_gone: OnGone) -> Result<Start, ApiError> {
+        let floor = self.floor().await?;
         let _place = self.scans.acquire().await.ok();
         let (edges, slack) = (self.asked_edges().await?, self.limits.lookup_slack);
+        let floor = floor.min(edges.last_stable);
         let found =
             time_lookup::by_time(self.log.as_ref(), &self.context.source, edges, time, slack).await;
-        match found.map_err(|error| self.unavailable(error))? {
+        let found = match found.map_err(|error| self.unavailable(error))? {
+            // For this stream, the hidden records are as good as deleted.
+            Lookup::At(offset) if offset < floor => Lookup::Gone,
+            found => found,
+        };
+        match found {
             Lookup::At(last_stable) => {
                 self.behind("time", Watermarks { last_stable, ..edges }).await
             }
             Lookup::Gone if on_gone == OnGone::Fail => Err(time_gone(&self.context.stream, time)),
             Lookup::Gone => {
-                let gap = Some(Gap::Purged { after: -1, until: edges.log_start });
-                Ok(Start { gap, ..Start::new("time", edges.log_start) })
+                let until = edges.log_start.max(floor);
+                let gap = Some(Gap::Purged { after: -1, until });
+                Ok(Start { gap, ..Start::new("time", until) })
             }
         }
     }

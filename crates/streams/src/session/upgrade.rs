@@ -85,8 +85,10 @@ pub(crate) async fn open(
         resource.source(),
         limits.table_wait,
     );
-    let context =
-        Arc::new(StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases));
+    let mut context =
+        StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases);
+    context.skips_hidden_history = stream.skips_hidden_history;
+    let context = Arc::new(context);
     let granted = highwater_access::Resource::Stream(&stream.name);
     let may_read = pass.as_ref().is_none_or(|pass| pass.allows(Operation::Snapshot, granted));
     let snapshots = Snapshots { service, stream, context: &context, may_read };
