@@ -14,7 +14,7 @@ use crate::remedy::{RENAME, RETRY, Remedy};
 use crate::selection::{Narrowing, selected};
 use crate::server::findings::prerequisites_of;
 use crate::server::{Server, configs};
-use crate::text::printable;
+use crate::text::{printable, safe};
 
 /// The error code for a target that is unsafe or unusable.
 pub const REJECTED: &str = "REPLICATE_TARGET_REJECTED";
@@ -208,6 +208,16 @@ impl Draft {
     /// Has the server check the sink's configuration against its allow-lists and the target.
     pub async fn validate_sink(&self, api: &dyn Server) -> Result<(), CommandError> {
         let findings = configs::check(api, &self.sink, &self.sink_config, true).await?;
+        if self.stored_sink.is_none() {
+            let narrowing = Narrowing::load(api, &self.name, &self.sink_config).await?;
+            for table in narrowing.0.selected_by_former_names() {
+                api.operator().warn(&format!(
+                    "{} also gets table {}, because it once had one of the listed names",
+                    self.sink,
+                    safe(table)
+                ));
+            }
+        }
         prerequisites_of("target", &findings.unwrap_or_default(), RETRY)
     }
 }

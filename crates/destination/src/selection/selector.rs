@@ -279,6 +279,13 @@ impl Selector {
         }
     }
 
+    /// Returns the tables that are selected only because of a name that they once had.
+    pub fn selected_by_former_names(&self) -> impl Iterator<Item = &str> {
+        let is_former =
+            |it: &&Arc<Verdict>| it.is_selected && !self.selection.selects(&own_names(&it.table));
+        self.current().filter(is_former).map(|verdict| verdict.table.table.as_str())
+    }
+
     /// Returns the names of a described table's hidden columns.
     pub fn hidden_columns(&self, table: &str) -> impl Iterator<Item = &str> {
         self.named(table).into_iter().flat_map(|it| &it.hidden).map(|column| column.name.as_str())
