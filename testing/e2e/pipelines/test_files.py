@@ -82,6 +82,7 @@ class Files(ShopTest):
         exported = self.export_has_empty_plan()
         self.assertNotRegex(exported, "HOOK-TOKEN|whsec_")
         self.assertIn("exclude_tables: [salaries]", exported)
+        self.assertRegex(self.highwater("capture", source, "--print"), r'"column.exclude.list": ".*card')
         self.file.write_text(exported)
         before = self.server.rest("GET", "/connectors?expand=info")
         self.assertIn("No changes", self.apply())

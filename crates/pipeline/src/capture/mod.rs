@@ -4,6 +4,8 @@ pub(crate) mod webhook;
 
 pub use webhook::{SECRET_VARIABLE, WebhookRequest, test_failure, test_webhook};
 
+use std::time::Duration;
+
 use highwater_api::health::KafkaAddress;
 use highwater_cdc::filter::NameFilter;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
@@ -16,14 +18,16 @@ use highwater_control::kind::Kinds;
 use highwater_control::operator::Operator;
 use highwater_control::remedy::RENAME;
 use highwater_control::server::{Server, existing, fetch, path, stream_path, url_flag};
-use highwater_control::text::{facts, or_dash, plain, segment};
+use highwater_control::text::{facts, or_dash, plain, safe, segment};
 use highwater_http_sink::AllowedUrls;
 use http::Method;
 use serde_json::{Value, json};
 
 use self::webhook::{Address, Webhook};
-use crate::source::plan::{Plan, SourceRequest, TRAIL};
+use crate::source::plan::{EXCLUDED_COLUMNS, EXCLUDED_TABLES, Plan, SourceRequest, TABLES, TRAIL};
 use crate::source::{checked_config, sharing, start_connector};
+
+const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The relation between an operation and the server's life, which its summary explains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,6 +91,37 @@ impl Capture {
         }
         config.sort_keys();
         Ok(json!({ "name": self.plan.name, "config": config }))
+    }
+
+    /// Does what [`Self::connector_file`] does, and adds the settings with which the stored connector
+    /// of that name hides tables and values. Applying the file would otherwise reveal them.
+    pub async fn connector_file_on(&self, api: &dyn Server) -> Result<Value, CommandError> {
+        let mut file = self.connector_file(api.operator())?;
+        let path = path(&self.plan.name, "/config");
+        // Printing needs no server, so one that is absent or slow is not waited for.
+        let stored = tokio::time::timeout(PRINT_TIMEOUT, api.send(Method::GET, &path, None)).await;
+        let is_unknown =
+            |error: &CommandError| !matches!(error.exit, Exit::NotFound | Exit::Unreachable);
+        if stored.as_ref().map_or(true, |answer| answer.as_ref().is_err_and(is_unknown)) {
+            api.operator().warn(&format!(
+                "the server did not show connector {}, so the file lacks anything that it hides",
+                self.plan.name
+            ));
+        }
+        let merged =
+            stored.ok().and_then(Result::ok).and_then(|it| self.plan.config(Some(&it)).ok());
+        let lists = [TABLES, "schema.include.list", EXCLUDED_TABLES, EXCLUDED_COLUMNS];
+        let hides = |key: &str| {
+            key.starts_with("column.") || lists.iter().any(|own| key == self.plan.key(own))
+        };
+        for (key, value) in merged.into_iter().flatten().filter(|(key, _)| hides(key)) {
+            if file["config"][&key] != value {
+                let name = &self.plan.name;
+                api.operator().note(&format!("{} keeps what connector {name} hides", safe(&key)));
+                file["config"][&key] = value;
+            }
+        }
+        Ok(file)
     }
 
     /// Returns everything that the server must allow. Fails if the webhook's URL is invalid.

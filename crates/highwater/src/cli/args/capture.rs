@@ -64,7 +64,8 @@ pub(crate) struct CaptureArguments {
     /// Any other setting of the webhook, such as http.body=row. Repeatable.
     #[arg(long, value_name = "KEY=VALUE", requires = "webhook")]
     pub(crate) webhook_set: Vec<String>,
-    /// Print the connector file and do nothing else. The file never contains the password.
+    /// Print the connector file and do nothing else. The file never contains the password. It keeps the
+    /// exclusions and masks of a running server's connector of that name.
     #[arg(long, conflicts_with_all = ["begin", "count"])]
     pub(crate) print: bool,
     /// The starting point for printing: earliest, now or a time. [default: after the last printed

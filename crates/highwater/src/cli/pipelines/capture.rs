@@ -26,7 +26,11 @@ pub(crate) async fn run(
     let capture =
         Capture::new(&registry.kinds, &terminal, &source(arguments)?, webhook(arguments))?;
     if arguments.print {
-        return Ok(output::json(&capture.connector_file(&terminal)?)?);
+        let file = match Api::of(cli) {
+            Ok(api) => capture.connector_file_on(&api).await?,
+            Err(_) => capture.connector_file(&terminal)?,
+        };
+        return Ok(output::json(&file)?);
     }
     let permissions = capture.permissions()?;
     let is_detached = arguments.count == Some(0);
