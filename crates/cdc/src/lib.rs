@@ -3,7 +3,7 @@
 //! A source decodes its database's log into a [`Change`]. This crate does the rest, once for every
 //! database: [`filter`] selects tables, [`columns`] selects and masks columns, [`schema`] describes
 //! them, [`encode`] writes keys and envelopes, [`route`] makes the records, and [`snapshot`] plans
-//! snapshots. [`debezium`] has Debezium's keys, signals and side records. [`source`] has the life
+//! snapshots. [`repair`] addresses rows to one sink. [`debezium`] has Debezium's keys, signals and side records. [`source`] has the life
 //! cycle of a source: its settings, snapshot jobs, output, status and loop. Streams and sinks read the
 //! records back through [`decode`]. Only [`task`] and [`source`] do I/O, and only with the log.
 //!
@@ -44,6 +44,7 @@ pub mod debezium;
 pub mod decode;
 pub mod encode;
 pub mod filter;
+pub mod repair;
 pub mod route;
 pub mod rules;
 pub mod schema;

@@ -16,6 +16,7 @@ use super::{Name, Result, SourceSettings};
 use crate::debezium::side::{self, Notification};
 use crate::decode::TABLE_HEADER;
 use crate::encode::{Encoder as _, Format};
+use crate::repair::{REMOVAL_HEADER, REMOVAL_STATEMENT, Repair};
 use crate::route::{
     RecordFactory, Route, TopicRegistry, TopicRule, description_record, plain_record,
 };
@@ -398,6 +399,38 @@ impl Output {
             record.headers.push((TABLE_HEADER, table_name(table).into()));
             // A tombstone is the second part of a delete.
             record.hw.iter_mut().for_each(|hw| hw.part = 1);
+        }
+        Ok(())
+    }
+
+    /// Appends the record that makes a repair's sink remove the row with this key. Appends nothing
+    /// if the key is not the table's, or if the values are not in the source's text form.
+    ///
+    /// # Errors
+    /// When the source's fields do not fit their schema.
+    pub fn removal(
+        &mut self,
+        table: &TableSchema,
+        (repair, key): (&Repair, &[String]),
+        origin: Origin<'_>,
+        source: impl SourceFields,
+        position: &Arc<dyn Position>,
+    ) -> Result<()> {
+        let is_text =
+            self.settings.modes.is_none() && self.settings.options.path == RecordPath::Direct;
+        let Some(row) = repair.old_row(table, key).filter(|_| is_text) else { return Ok(()) };
+        let carrier = Op::Ddl { statement: REMOVAL_STATEMENT, is_inferred: true, change: None };
+        let mut records = Vec::new();
+        for op in [Op::Delete(&row[..]), carrier] {
+            let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
+            let appended = self.factory.records(&change, |_| Arc::clone(position), &mut records);
+            appended.map_err(|error| self.settings.dialect.transient(error.to_string()))?;
+        }
+        if let Ok([SourceRecord { value: Some(delete), .. }, mut carrier]) =
+            <[_; 2]>::try_from(records)
+        {
+            carrier.headers.push((REMOVAL_HEADER, delete));
+            self.records.push(carrier);
         }
         Ok(())
     }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{
     Cleanup, Ending, SourceRow, Stamp, TableRead, after_last_row, before_first_row,
 };
 use highwater_cdc::{Cell, Op, SnapshotMark};
-use highwater_connector::Position;
+use highwater_connector::{Position, SourceRecord};
 
 use crate::binlog::rows::Field;
 use crate::error::Result;
@@ -24,6 +25,8 @@ pub(super) struct Batch {
     stamp: Stamp,
     position: Arc<dyn Position>,
     read: TableRead,
+    /// The request, if the job is for one destination.
+    repair: Option<Repair>,
     /// The snapshot job with this batch's progress applied. It is saved when the batch ends.
     pub(super) job: Job,
     /// Whether the output transaction may be committed partway through this batch.
@@ -55,7 +58,9 @@ impl Batch {
         let read = table_read(&job, cx.shared(), table.schema.key_columns().next().is_some());
         let (location, stamp, position) =
             (location.clone(), Stamp::new(point.clone()), cx.position());
-        let mut batch = Self { table, location, stamp, position, read, job, may_split: false };
+        let repair = Repair::of_job(&job);
+        let mut batch =
+            Self { table, location, stamp, position, read, repair, job, may_split: false };
         if batch.job.cursor.began.is_none() {
             // The search for vanished keys would remove a row that an earlier reading delivered.
             if !batch.job.is_first || batch.job.cursor.is_repeat {
@@ -63,6 +68,7 @@ impl Batch {
             }
             batch.job.cursor.began = Some(Began { point, generation });
             batch.clean_up(cx, before_first_row(cx.shared(), read))?;
+            batch.remove_extra_rows(cx)?;
         }
         Ok(batch)
     }
@@ -120,6 +126,27 @@ impl Batch {
         cleanup.op(&point).map_or(Ok(()), |op| self.record(cx, op, mark, false))
     }
 
+    fn remove_extra_rows(&mut self, cx: &mut Context) -> Result<()> {
+        let Some(repair) = &self.repair else { return Ok(()) };
+        let from = cx.output.records.len();
+        for key in &repair.removals {
+            let (origin, source) =
+                (self.stamp.origin(self.job.mark()), SourceBlock::at(&self.location));
+            cx.output.removal(&self.table.schema, (repair, key), origin, source, &self.position)?;
+        }
+        self.complete(&mut cx.output.records[from..], false);
+        Ok(())
+    }
+
+    fn complete(&self, records: &mut [SourceRecord], is_boundary: bool) {
+        for record in records {
+            record.boundary = is_boundary;
+            if let Some(repair) = &self.repair {
+                repair.address(record);
+            }
+        }
+    }
+
     fn record<R: SourceRow>(
         &mut self,
         cx: &mut Context,
@@ -130,7 +157,7 @@ impl Batch {
         let (origin, source) = (self.stamp.origin(mark), SourceBlock::at(&self.location));
         let from = cx.output.records.len();
         cx.output.change(&self.table.schema, op, origin, source, |_| Arc::clone(&self.position))?;
-        cx.output.records[from..].iter_mut().for_each(|record| record.boundary = is_boundary);
+        self.complete(&mut cx.output.records[from..], is_boundary);
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, NoRow, Warnings};
 use highwater_cdc::{Op, Origin, SnapshotMark};
 use highwater_connector::{ConnectorError, SourceItem};
@@ -161,6 +162,23 @@ impl Delivery {
         let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
         let source = self.output.source(stamp.xid, stamp.lsn);
         self.output.shared.tombstone(&table.schema, key, origin, source, &position)?;
+        self.take_records(items);
+        Ok(())
+    }
+
+    /// Appends the records that remove a repair's extra rows from its sink.
+    pub(crate) fn removals(
+        &mut self,
+        table: &Table,
+        repair: &Repair,
+        stamp: &Stamp,
+        items: &mut Vec<SourceItem>,
+    ) -> Result<(), ConnectorError> {
+        for key in &repair.removals {
+            let (origin, position) = (self.next_origin(stamp), self.tracker.position(self.at));
+            let source = self.output.source(stamp.xid, stamp.lsn);
+            self.output.shared.removal(&table.schema, (repair, key), origin, source, &position)?;
+        }
         self.take_records(items);
         Ok(())
     }

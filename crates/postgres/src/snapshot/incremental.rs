@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, Ending, TableRead, after_last_row, before_first_row};
 use highwater_cdc::task::vanished::{Search, Vanished};
 use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
@@ -76,6 +77,8 @@ struct Active {
     /// A copy of the running job without its progress. If it differs from the stored job, the job
     /// was cancelled or replaced.
     identity: Job,
+    /// The request, if the job is for one destination.
+    repair: Option<Repair>,
     step: Step,
     started: Instant,
     /// Whether the table has no key that an index can sort, so that it cannot be read in chunks.
@@ -207,6 +210,7 @@ impl Incremental {
             return Ok(());
         };
         let step = std::mem::replace(&mut active.step, Step::Pausing(Instant::now()));
+        let first_item = turn.items.len();
         active.step = match step {
             Step::Pausing(until) if Instant::now() < until => step,
             Step::Pausing(_) => self.start_read(&mut active, turn)?,
@@ -229,6 +233,13 @@ impl Incremental {
             }
             Step::Deleting(table, keys, work) => delete(&active, table, (keys, work), turn)?,
         };
+        if let Some(repair) = &active.repair {
+            for item in &mut turn.items[first_item..] {
+                if let SourceItem::Record(record) = item {
+                    repair.address(record);
+                }
+            }
+        }
         // An ended job must not be mistaken for an equal one that follows it.
         let job = turn.delivery.tracker.jobs.job(&active.name);
         self.active = Some(active).filter(|it| job.map(identity).as_ref() == Some(&it.identity));
@@ -272,6 +283,7 @@ impl Incremental {
         Ok(Some(Active {
             name,
             identity: identity(&job),
+            repair: Repair::of_job(&job),
             step: Step::Pausing(Instant::now()),
             started: Instant::now(),
             is_unordered: false,
@@ -619,6 +631,9 @@ fn begin(
     let read = table_read(turn.delivery, &active.name, &active.identity, has_key);
     let cleanup = before_first_row(&turn.delivery.output.settings, read);
     turn.delivery.clean_up(table, cleanup, stamp, turn.items)?;
+    if let Some(repair) = &active.repair {
+        turn.delivery.removals(table, repair, stamp, turn.items)?;
+    }
     let (begun, index) =
         (Some((turn.passed, turn.delivery.output.generation())), turn.delivery.index);
     turn.delivery

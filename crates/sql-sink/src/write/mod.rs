@@ -28,6 +28,7 @@ mod writer;
 use std::sync::Arc;
 
 use highwater_cdc::decode::TABLE_HEADER;
+use highwater_cdc::repair;
 pub(crate) use store::SqlStore;
 
 use crate::error::SinkError;
@@ -83,13 +84,17 @@ fn is_from_snapshot(entry: &Entry) -> bool {
 /// Returns true for a delete record that does not come from a `DELETE` statement in the source.
 ///
 /// Such a record is the first half of a key change or of an update. It can also be a tombstone
-/// that a snapshot wrote for a row which no longer exists.
+/// that a snapshot wrote for a row which no longer exists, or the removal of a repair.
 fn is_cleanup(entry: &Entry) -> bool {
     let is_snapshot_tombstone = || {
         entry.record.value.is_none()
             && entry.hw.as_ref().is_some_and(|hw| hw.lane.is_none())
             && entry.record.headers.iter().any(|(name, _)| name == TABLE_HEADER)
     };
+    let is_repair = || entry.record.headers.iter().any(|(name, _)| name == repair::HEADER);
     matches!(entry.action(), Some((_, Action::Delete(_))))
-        && (entry.key_change.is_some() || entry.is_replaced || is_snapshot_tombstone())
+        && (entry.key_change.is_some()
+            || entry.is_replaced
+            || is_snapshot_tombstone()
+            || is_repair())
 }

@@ -8,6 +8,7 @@ use highwater_connector::{self as connector, OperatorAction, start_over_remedy};
 use super::{Cursor, Ending, Job, Jobs};
 use crate::debezium::{self, Action};
 use crate::filter::Patterns;
+use crate::repair::Repair;
 use crate::snapshot::{self, Request};
 use crate::source::{Name, Result, SourceSettings};
 use crate::task::request::{Arguments, cancellation, invalid};
@@ -43,6 +44,7 @@ struct RequestedTable<N> {
 enum Kind<N> {
     Snapshot(Vec<RequestedTable<N>>),
     Baseline(Vec<N>),
+    Repair(N, Repair),
     /// Cancels the jobs of the tables that the patterns match, including tables that are gone.
     Stop {
         patterns: Patterns,
@@ -70,6 +72,9 @@ impl<N: Name> Command<N> {
         settings: &SourceSettings,
         tables: &impl CapturedTables<N>,
     ) -> Self {
+        if let Some(repair) = Repair::of_signal(value) {
+            return Self { id: repair.id.clone(), kind: checked_repair(repair, settings, tables) };
+        }
         // The condition is checked below, with the database's own quoting.
         let snapshot::Signal { id, request, .. } = snapshot::Signal::read_with(value, |_| Ok(()));
         let kind = match request {
@@ -134,6 +139,21 @@ impl<N: Name> Command<N> {
     }
 }
 
+fn checked_repair<N: Name>(
+    repair: Repair,
+    settings: &SourceSettings,
+    tables: &impl CapturedTables<N>,
+) -> Result<Kind<N>, String> {
+    if settings.is_per_table {
+        return Err("only a trail can have a repair".to_owned());
+    }
+    let checked = repair.condition.as_deref().map_or(Ok(()), settings.dialect.check_condition);
+    checked.map_err(|fault| format!("the condition {fault}"))?;
+    let name = tables.captured().into_iter().find(|name| name.to_string() == repair.table);
+    let name = name.ok_or_else(|| format!("{} is not captured", repair.table))?;
+    Ok(Kind::Repair(name, repair))
+}
+
 fn matching<N: Name>(tables: &impl CapturedTables<N>, patterns: &Patterns) -> Vec<N> {
     let mut found = tables.captured();
     found.retain(|name| tables.pattern_names(name).iter().any(|alias| patterns.matches(alias)));
@@ -174,6 +194,11 @@ impl<N: Name, C: Cursor> Jobs<N, C> {
                     tracing::info!("a new consumer requested a baseline of {name}");
                     self.queue(&name, Job { baseline: Some(id.clone()), ..Job::default() });
                 }
+            }
+            Ok(Kind::Repair(name, repair)) => {
+                tracing::info!(sink = repair.sink, "a repair of {name} was requested");
+                let cursor = C::requested(repair.condition.as_deref());
+                self.queue(&name, repair.into_job(cursor));
             }
             Ok(Kind::Stop { patterns, matched }) => {
                 let is_named = |name: &&N| {

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotMark;
+use crate::repair::Repair;
 
 /// The maximum number of queued snapshot jobs for one table. When it is exceeded, the queued jobs
 /// are replaced by one snapshot of the whole table.
@@ -222,6 +223,18 @@ impl<C: Cursor> TableJobs<C> {
         failure: Option<String>,
     ) -> Option<Job<C>> {
         let job = self.jobs.remove(index)?;
+        // A repair of some rows gives a new consumer no snapshot, and leaves a stale table stale.
+        if job.is_baseline() && job.condition.is_some() {
+            return Some(job);
+        }
+        // The sink of a repair may have emptied its table.
+        if state != Ending::Completed
+            && Repair::of_job(&job).is_some()
+            && let Some(reason) = job.unfinished()
+        {
+            (self.last.get_or_insert_default().stale, self.baseline) = (Some(reason), None);
+            return Some(job);
+        }
         if let Some(request) = job.baseline.clone() {
             let cancelled = || (state != Ending::Completed).then(|| "it was cancelled".to_owned());
             self.baseline = Some(BaselineOutcome { request, failure: failure.or_else(cancelled) });

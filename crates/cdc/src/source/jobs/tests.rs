@@ -1,6 +1,7 @@
 //! Tests of the job queue, and of the cleanup that a job causes.
 
 use super::*;
+use crate::repair::Repair;
 use crate::source::{
     Cleanup, Dialect, QualifiedName, TableRead, after_last_row, before_first_row, keys,
 };
@@ -140,5 +141,36 @@ fn a_baseline_neither_sets_nor_clears_a_stale_mark() {
     send(&mut jobs, BASELINE);
     assert_eq!((jobs.waiting_count(), jobs.stale_tables().len()), (1, 1));
     jobs.end(&table(), Ending::Completed, None);
+    assert_eq!(jobs.stale_tables().len(), 1);
+}
+
+#[test]
+fn a_repair_of_some_rows_is_no_snapshot_for_anyone_else() {
+    let repair = |condition: &str| Repair {
+        id: "r".to_owned(),
+        sink: "replica".to_owned(),
+        table: "s.t".to_owned(),
+        condition: Some(condition.to_owned()),
+        ..Repair::default()
+    };
+    let mut jobs = Jobs::new(&settings(&[]));
+    jobs.mark_stale(&table(), "it was rewritten".to_owned());
+    let before = jobs.tables().clone();
+    send(&mut jobs, &repair("1=1) OR (1=1").signal());
+    assert!(jobs.is_idle());
+    send(&mut jobs, &repair("id IN (7)").signal());
+    let job = jobs.job(&table()).unwrap();
+    assert_eq!((job.mark(), job.replaces()), (SnapshotMark::Baseline, false));
+    assert_eq!(Repair::of_job(job).unwrap().sink, "replica");
+    jobs.end(&table(), Ending::Completed, None);
+    assert_eq!(*jobs.tables(), before);
+}
+
+#[test]
+fn a_cancelled_repair_of_a_whole_table_leaves_it_stale() {
+    let mut jobs = Jobs::new(&settings(&[]));
+    send(&mut jobs, &Repair { table: "s.t".to_owned(), ..Repair::default() }.signal());
+    jobs.change_job(&table(), |job| job.cursor.is_begun = true);
+    send(&mut jobs, STOP);
     assert_eq!(jobs.stale_tables().len(), 1);
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::repair;
 use highwater_connector::{
     ConnectorError, LogRecord, Retry, SinkFailure, SinkRecord, TopicPartition,
 };
@@ -25,7 +26,12 @@ impl RunningSink {
     pub(crate) fn receive(&mut self, records: Vec<(TopicPartition, ReadRecord)>) {
         if !records.is_empty() {
             self.has_read = true;
-            let records = records.into_iter().map(log_record).filter(|record| self.admits(record));
+            let records = records.into_iter().map(log_record).filter_map(|mut record| {
+                if self.takes_repairs {
+                    repair::receive(&mut record, &self.context.connector);
+                }
+                self.admits(&record).then_some(record)
+            });
             self.batch = SinkBatch::of(records.collect());
         }
         self.pass();

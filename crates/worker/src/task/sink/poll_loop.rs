@@ -42,6 +42,9 @@ pub(crate) struct RunningSink {
     /// The converters and transforms between the log and the sink.
     pub(crate) conversion: Arc<ConversionChain>,
     pub(crate) group: String,
+    /// Whether the sink keeps the current rows. Another one may have inherited the name of a sink
+    /// that was repaired, and would record that repair as changes.
+    pub(super) takes_repairs: bool,
     pub(crate) flush_interval: Duration,
     /// Timeout for the sink to report its durable offsets.
     pub(crate) flush_timeout: Duration,

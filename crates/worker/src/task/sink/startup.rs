@@ -81,6 +81,7 @@ pub(crate) async fn open(
         steps: 0,
         skips,
         has_read: false,
+        takes_repairs: matches!(pipeline.config.text("write.mode"), "mirror" | "soft_delete"),
         starts: Starts::new(sink.begin, matches!(sink.consumer.reset, OffsetReset::Earliest)),
     })
 }
