@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 use crate::backup::CopyJob;
 use crate::scalar::Text;
 use crate::{
-    backup, delivery, edits, health, lifecycle, moves, overview, pipelines, row_history, snapshots,
-    streams, target, topics, verify,
+    backup, delivery, edits, health, lifecycle, moves, overview, pipeline_edits, pipelines, repair,
+    row_history, snapshots, streams, target, topics, verify,
 };
 
 /// The start of every route's path.
@@ -148,6 +148,20 @@ pub static ROUTES: &[Route] = &[
         .errors(&[409, 422]),
     route::<lifecycle::Steered>("post", "/pipelines/{pipeline}/resume", "Resume a pipeline")
         .errors(&[409, 422]),
+    route::<pipeline_edits::SelectableTables>(
+        "get",
+        "/pipelines/{pipeline}/tables",
+        "List the tables and columns among which a pipeline's source or destination chooses",
+    )
+    .query::<pipeline_edits::PartQuery>()
+    .errors(&[409, 422]),
+    route::<lifecycle::PipelinePlan>(
+        "post",
+        "/pipelines/{pipeline}/edit",
+        "Plan a change of a pipeline's destinations, tables or columns, and make it with consent",
+    )
+    .body::<pipeline_edits::EditRequest>()
+    .errors(&[409, 422]),
     route::<lifecycle::PipelinePlan>(
         "post",
         "/pipelines/{pipeline}/delete",
@@ -241,6 +255,20 @@ pub static ROUTES: &[Route] = &[
         "/connectors/{connector}/verify",
         "Cancel a running comparison",
     ),
+    route::<repair::RepairPlan>(
+        "get",
+        "/connectors/{connector}/repair",
+        "Plan the repair of what the newest comparison found",
+    )
+    .errors(&[409]),
+    route::<verify::VerifyStatus>(
+        "post",
+        "/connectors/{connector}/repair",
+        "Start a repair, which ends with a new comparison",
+    )
+    .body::<repair::RepairRequest>()
+    .accepted()
+    .errors(&[409]),
     route::<delivery::DeadLetters>(
         "get",
         "/connectors/{connector}/dead-letters",

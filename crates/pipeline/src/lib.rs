@@ -9,6 +9,7 @@
 //! - [`mod@file`]: reads and writes pipeline files.
 //! - [`lifecycle`]: lists, plans, applies, exports and deletes whole pipelines.
 //! - [`audit`]: compares a copy with its source in the background.
+//! - [`repair`]: makes one copy equal again, through the trail.
 //! - [`guided`]: checks and creates a new pipeline for a request.
 //! - [`waiting`]: waits until a destination has caught up.
 //! - `membership`: decides which connectors belong together.
@@ -22,6 +23,7 @@ pub mod fuzz;
 pub mod guided;
 pub mod lifecycle;
 mod membership;
+pub mod repair;
 pub mod replicate;
 pub mod source;
 pub mod verify;

@@ -226,6 +226,9 @@ fn audit_keys() -> Vec<ConfigKey> {
         /// Whether the server compares the target's tables with their PostgreSQL or MySQL source in
         /// the background, and reports the result in highwater status.
         "audit.enabled": Boolean, Some("false"), Medium;
+        /// Whether the audit has the rows that it finds missing or different read again for this
+        /// sink. It removes no rows, and does nothing after a cut-over.
+        "audit.repair.enabled": Boolean, Some("false"), Medium;
         /// The share of the time for which the audit may keep one connection to each database busy.
         "audit.busy.percent": Int { min: 1, max: 100 }, Some("1"), Low;
         /// The time after which the audit compares a table again.

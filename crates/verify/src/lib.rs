@@ -24,7 +24,7 @@
 //! `objects` compares what the rows do not show, such as indexes and sequences. `conversion` applies
 //! a sink's conversion rules to the source's values. `streamed_target` is a target without SQL, such as
 //! tables in files, whose rows are all read and hashed here. `stepwise` offers the comparison in
-//! short steps, for the audit.
+//! short steps, for the audit. `source_key` selects the rows of a repair.
 
 mod catalog;
 mod column;
@@ -38,6 +38,7 @@ mod partitions;
 mod read;
 mod report;
 mod scan;
+mod source_key;
 mod source_queries;
 mod stepwise;
 mod streamed_target;
@@ -53,6 +54,7 @@ pub use objects::{
 };
 pub use report::{Difference, DifferenceKind, TableReport};
 pub use scan::{CopyOptions, Cursor, Options, compare, compare_copy, compare_streamed};
+pub use source_key::SourceKey;
 pub use source_queries::{ListedColumn, file_number, lsn_halves};
 pub use stepwise::{ComparedRange, CopiedTable, JudgedRow, Matching, Suspects, TablePair};
 pub use streamed_target::{StreamedColumn, StreamedTarget};

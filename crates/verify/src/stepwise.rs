@@ -10,7 +10,7 @@ use crate::partitions::{self, Subject};
 use crate::read::{differing_keys, look_up, lookup_keys};
 use crate::scan::RangeLimits;
 use crate::suspect::{Observation, Suspect};
-use crate::{CopyOptions, Cursor, Database, DifferenceKind, Error, Listed, TableName};
+use crate::{CopyOptions, Cursor, Database, DifferenceKind, Engine, Error, Listed, TableName};
 
 const LIMITS: RangeLimits =
     RangeLimits { rows: 10_000, statement_time: Duration::from_millis(100) };
@@ -221,6 +221,27 @@ pub struct JudgedRow {
 }
 
 impl Database {
+    /// Returns true if a table has a unique index besides its key, in which one row could hold the
+    /// value that another needs.
+    ///
+    /// # Errors
+    /// If the query fails.
+    pub async fn has_other_unique_index(&mut self, name: &TableName) -> Result<bool, Error> {
+        let [schema, table] = [&name.schema, &name.table].map(|part| self.engine.literal(part));
+        let sql = match self.engine {
+            Engine::Postgres => format!(
+                "SELECT count(*) FROM pg_index JOIN pg_class c ON c.oid = indrelid
+                 JOIN pg_namespace n ON n.oid = relnamespace
+                 WHERE (indisunique OR indisexclusion) AND nspname = {schema} AND relname = {table}"
+            ),
+            Engine::MySql => format!(
+                "SELECT COUNT(DISTINCT index_name) FROM information_schema.statistics
+                 WHERE non_unique = 0 AND table_schema = {schema} AND table_name = {table}"
+            ),
+        };
+        Ok(!matches!(self.value(&sql).await?.as_str(), "0" | "1"))
+    }
+
     /// Lists the tables of which a PostgreSQL publication has only some rows or columns.
     ///
     /// # Errors

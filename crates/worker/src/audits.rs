@@ -1,9 +1,12 @@
-//! The worker's part in the audit of sinks: it stores the state, and says which server does the work.
+//! The worker's part in the audit of sinks: it stores the state, says which server does the work,
+//! and sends the requests of repairs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_connector::ConnectorError;
+use highwater_cdc::baseline::SourceTables;
+use highwater_cdc::repair::Repair;
+use highwater_connector::{ConnectorError, RecordPath};
 use serde_json::Value;
 
 use crate::Worker;
@@ -37,6 +40,25 @@ impl Worker {
             Some(name) => self.herder.assignment().has(&Work::Task(name.to_owned(), 0)),
             None => self.herder.leads(),
         }
+    }
+
+    /// Returns true if the source of `topic` writes its values as the database prints them.
+    pub fn has_source_values(&self, topic: &str) -> bool {
+        let source = self.herder.source_writing(topic);
+        source.is_some_and(|source| RecordPath::of(&source.config) == RecordPath::Direct)
+            && self.value_modes(topic).is_none()
+    }
+
+    /// Asks the source that has reported `tables` for a repair.
+    ///
+    /// # Errors
+    /// The signal cannot be written to the log.
+    pub async fn request_repair(
+        &self,
+        tables: &SourceTables,
+        repair: &Repair,
+    ) -> Result<(), ConnectorError> {
+        Box::pin(self.herder.signal(tables, repair.signal())).await
     }
 
     /// Returns the stored state of a sink's audit.

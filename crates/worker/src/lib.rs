@@ -65,6 +65,7 @@ mod telemetry;
 mod test_support;
 mod worker;
 
+pub use config::client_overrides::reason_to_ignore;
 pub use config::client_settings::{CLIENT_SETTINGS, Client, ClientSettings, OverrideHandling};
 pub use config::converter_keys::record_keys;
 pub use config::keys::worker_keys;

@@ -64,8 +64,8 @@ class Audit(ReplicateTest):
         return stop
 
     def repair(self) -> None:
-        for command in re.findall(r"highwater snapshot .*", self.status()):
-            self.shell(command)
+        [command] = set(re.findall(r"highwater pipeline repair .*", self.status()))
+        self.shell(f"{command} --yes")
         self.until("the difference has cleared", lambda audit: audit["state"] != "different")
 
     def test_a_planted_difference_is_found_survives_a_restart_and_clears(self) -> None:

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_database::Address;
 use highwater_verify::{
-    CopyOptions, Database, Listed, Note, StreamedTarget, TableReport, compare_streamed,
+    CopyOptions, Database, Listed, Note, StreamedTarget, TableName, TableReport, compare_streamed,
 };
 use serde_json::{Map, Value};
 
@@ -133,6 +133,17 @@ pub trait Verifier {
     /// applications. `target` is a session at [`Self::address`].
     async fn is_cut_over(&self, _target: &mut Database, _source: &str, _sink: &str) -> bool {
         false
+    }
+
+    /// Returns true if another connector than `sink` writes this table too. `target` is a session at
+    /// [`Self::address`].
+    async fn is_shared(
+        &self,
+        _target: &mut Database,
+        _table: &TableName,
+        _sink: &str,
+    ) -> Result<bool, CommandError> {
+        Ok(false)
     }
 
     /// Compares the tables, usually through [`SourceTables::compare_streamed`]. `sink` is `None` if

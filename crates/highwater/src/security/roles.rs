@@ -122,7 +122,14 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
         }
         // Dead letters, a webhook's responses and a comparison can quote any row. A new pipeline
         // connects to any database that the request names.
-        ["highwater", "v1", "connectors", _, "dead-letters" | "tasks" | "verify", ..]
+        [
+            "highwater",
+            "v1",
+            "connectors",
+            _,
+            "dead-letters" | "repair" | "tasks" | "verify",
+            ..,
+        ]
         | ["highwater", "v1", "pipelines", ..] => (Operation::ClusterAction, Target::Server),
         // A barrier changes no data, but makes the connector query its database.
         ["highwater", "v1", "connectors", name, "barrier"] if *method == Method::POST => {
@@ -233,6 +240,10 @@ mod tests {
         ("GET", "/highwater/v1/connectors/c/verify", Admin),
         ("POST", "/highwater/v1/connectors/c/verify", Admin),
         ("DELETE", "/highwater/v1/connectors/c/verify", Admin),
+        ("GET", "/highwater/v1/connectors/c/repair", Admin),
+        ("POST", "/highwater/v1/connectors/c/repair", Admin),
+        ("GET", "/highwater/v1/pipelines/p/tables", Admin),
+        ("POST", "/highwater/v1/pipelines/p/edit", Admin),
         ("POST", "/highwater/v1/connectors/c/config/plan", Admin),
         ("POST", "/console/connectors/c/pause", Everybody),
         ("GET", "/%63onsole/", View),

@@ -93,6 +93,15 @@ pub(super) struct Row {
     pub(super) kind: RowKind,
     pub(super) columns: Vec<String>,
     pub(super) confirmed_at: i64,
+    /// Whether an automatic repair has been requested since the row was last confirmed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_requested: bool,
+}
+
+impl Row {
+    fn is_due(&self) -> bool {
+        self.kind != RowKind::Extra && !self.is_requested
+    }
 }
 
 /// The result of one range.
@@ -235,6 +244,26 @@ impl Table {
             difference.key_columns = key_columns.to_vec();
         }
         difference.rows.iter().map(|row| row.key.clone()).collect()
+    }
+
+    /// Returns the key's columns, and the keys that are due for an automatic repair. A row is due
+    /// once for each pass that confirms it, so a repair without effect is not repeated sooner.
+    pub(super) fn rows_to_repair(&self) -> Option<(Vec<String>, Vec<Vec<String>>)> {
+        let difference = self.difference.as_ref()?;
+        let due = difference.rows.iter().filter(|row| row.is_due());
+        let keys: Vec<_> = due.map(|row| row.key.clone()).collect();
+        (!keys.is_empty()).then(|| (difference.key_columns.clone(), keys))
+    }
+
+    /// Returns true if a whole pass has found no other wrong row than those that are due.
+    pub(super) fn has_only_rows_to_repair(&self) -> bool {
+        let is_due = |it: &Difference| !it.has_more && it.rows.iter().all(Row::is_due);
+        self.pass.is_none() && self.difference.as_ref().is_some_and(is_due)
+    }
+
+    pub(super) fn note_repair(&mut self, keys: &[Vec<String>]) {
+        let rows = self.difference.iter_mut().flat_map(|difference| &mut difference.rows);
+        rows.for_each(|row| row.is_requested |= keys.contains(&row.key));
     }
 
     /// Forgets the rows that are equal again. The table has matched only after a further pass.

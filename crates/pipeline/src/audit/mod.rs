@@ -2,12 +2,14 @@
 //!
 //! The server calls [`step`] whenever the [`Ledger`] has work and the [`Schedule`] allows it. `step`
 //! does the I/O. `scope` decides which pipelines and tables can be compared, `schedule` when, and
-//! `ledger` what the results mean. `report` describes them.
+//! `ledger` what the results mean. `report` describes them. `server` is what the audit and a
+//! repair need from the server.
 
 mod ledger;
 mod report;
 mod schedule;
-mod scope;
+pub(crate) mod scope;
+mod server;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -15,7 +17,8 @@ mod tests;
 pub use ledger::Ledger;
 pub use report::is_worth_storing;
 pub use schedule::{Hindrance, Schedule, Side};
-pub use step::{AuditServer, Observation, step};
+pub use server::{AuditServer, Observation};
+pub use step::step;
 
 /// The SQL sink's setting that turns the audit on.
 pub const ENABLED: &str = "audit.enabled";

@@ -56,6 +56,7 @@ impl From<CommandError> for Hindrance {
 pub(super) struct Pace {
     pub(super) percent: u32,
     pub(super) interval: Duration,
+    pub(super) repairs: bool,
 }
 
 impl Pace {
@@ -65,6 +66,7 @@ impl Pace {
         Self {
             percent: setting(sink, "audit.busy.percent").parse().unwrap_or(1).clamp(1, 100),
             interval: interval.map_or(LAST_RETRY, Duration::from_millis),
+            repairs: setting(sink, "audit.repair.enabled").trim().eq_ignore_ascii_case("true"),
         }
     }
 

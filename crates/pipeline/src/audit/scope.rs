@@ -11,6 +11,26 @@ use super::Hindrance;
 
 /// Fails if the settings make the copy differ on purpose, or if tables are being read.
 pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), Hindrance> {
+    if let Some(reason) = obstacle(pipeline, captured) {
+        return Err(Hindrance::Obstacle(reason.to_owned()));
+    }
+    match is_idle(captured, |_| true) {
+        true => Ok(()),
+        false => Err(Hindrance::Waiting("the source is reading tables".to_owned())),
+    }
+}
+
+/// Returns true if the source has no read of the `wanted` tables queued, and no unread request.
+pub(crate) fn is_idle(captured: &SourceTables, wanted: impl Fn(&str) -> bool) -> bool {
+    let is_read = |(name, state): (&String, &ReadState)| {
+        matches!(state, ReadState::Snapshot | ReadState::Baseline) && wanted(name)
+    };
+    !captured.has_pending_signals
+        && captured.tables.as_ref().is_some_and(|tables| !tables.iter().any(is_read))
+}
+
+/// Returns the reason why the settings make the copy differ on purpose.
+pub(crate) fn obstacle(pipeline: &Pipeline, captured: &SourceTables) -> Option<&'static str> {
     let Pipeline { source, sink, .. } = pipeline;
     let is_set = |connector: &Connector, key| !connector.setting(key).is_empty();
     let is_other = |key, value| is_set(sink, key) && sink.setting(key) != value;
@@ -29,14 +49,7 @@ pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), 
         (begins_at_end || reads_some || !captured.reads_data, "the settings skip existing rows"),
         (!captured.takes_requests, "the source reads no changes"),
     ];
-    if let Some((_, reason)) = obstacles.into_iter().find(|(applies, _)| *applies) {
-        return Err(Hindrance::Obstacle(reason.to_owned()));
-    }
-    let is_read = |state: &ReadState| matches!(state, ReadState::Snapshot | ReadState::Baseline);
-    match &captured.tables {
-        Some(tables) if !captured.has_pending_signals && !tables.values().any(is_read) => Ok(()),
-        _ => Err(Hindrance::Waiting("the source is reading tables".to_owned())),
-    }
+    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
 
 fn skips(source: &Connector, operation: &str) -> bool {
@@ -47,6 +60,35 @@ fn skips(source: &Connector, operation: &str) -> bool {
 pub(super) fn keeps_rows(Pipeline { source, sink, .. }: &Pipeline) -> bool {
     let keys = ["delete.enabled", "truncate.enabled", "snapshot.delete.enabled"];
     skips(source, "d") || skips(source, "t") || keys.iter().any(|key| sink.setting(key) == "false")
+}
+
+/// Returns the reason why a repair must not remove the rows that only the target has.
+pub(crate) fn kept_rows(pipeline: &Pipeline) -> Option<&'static str> {
+    match pipeline.sink.setting("write.mode").as_str() {
+        "" | "mirror" => keeps_rows(pipeline).then_some("the settings skip deletes"),
+        _ => Some("the target keeps deleted rows"),
+    }
+}
+
+/// Returns true if a row that violates a foreign key of the target stops the sink.
+pub(crate) fn enforces_foreign_keys(Pipeline { sink, .. }: &Pipeline) -> bool {
+    sink.setting("foreign.key.checks") != "false"
+        && sink.setting("foreign.key.suspend.enabled") != "true"
+}
+
+/// Returns the names under which the source captures the rows of a compared table. The source and
+/// the comparison each choose between a partitioned table and its partitions.
+pub(crate) fn captured_names(
+    table: &TableName,
+    all: &[Listed],
+    captured: &SourceTables,
+) -> Vec<String> {
+    let own = all.iter().find(|it| it.name == *table).into_iter().flat_map(|it| &it.ancestors);
+    let partitions = all.iter().filter(|it| it.ancestors.contains(table)).map(|it| &it.name);
+    let names = [table].into_iter().chain(partitions).chain(own).map(qualified);
+    names
+        .filter(|name| captured.tables.as_ref().is_some_and(|all| all.contains_key(name)))
+        .collect()
 }
 
 /// Returns the `selected` tables that the source really captures, which an unpublished table is not.

@@ -6,24 +6,19 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use highwater_cdc::baseline::SourceTables;
 use highwater_connector::text::row_data;
 use highwater_control::connector::Pipeline;
-use highwater_control::error::CommandError;
-use highwater_control::host::Host;
-use highwater_control::kind::{Settings, Verifier, setting};
+use highwater_control::kind::{Verifier, setting};
 use highwater_control::selection::qualified;
-use highwater_control::server::Server;
-use highwater_control::text::cut;
+use highwater_control::text::{cut, shell_word};
 use highwater_verify::{
     Cause, CopiedTable, CopyOptions, Database, DifferenceKind, Engine, Error, JudgedRow, Listed,
     Matching, Suspects, TableName, TablePair,
 };
 
-use super::ledger::{RangeResult, Row, RowKind, Work};
+use super::ledger::{Difference, RangeResult, Row, RowKind, Table, Work};
 use super::schedule::{Pace, Reads, watch_pause};
-use super::{Hindrance, Ledger, Schedule, Side, scope};
-use crate::verify::StoredPipeline;
+use super::{AuditServer, Hindrance, Ledger, Observation, Schedule, Side, scope};
 use crate::verify::advice::advice;
 use crate::waiting::catch_up::{self, SHORT_POLL_INTERVAL};
 
@@ -47,44 +42,6 @@ const SMALL_RANGE: u64 = 250;
 /// These limits let the state of an audit fit into one record.
 const MAX_TABLES: usize = 5_000;
 const MAX_ERROR_WIDTH: usize = 200;
-
-/// A pipeline at one moment.
-pub struct Observation {
-    /// The connectors.
-    pub pipeline: StoredPipeline,
-    /// The settings of the source and of the sink, with their defaults and secrets.
-    pub settings: [Settings; 2],
-    /// The tables that the source captures.
-    pub captured: SourceTables,
-}
-
-/// The server's view of one audited sink.
-pub trait AuditServer {
-    /// Returns the REST API, with the server's own rights.
-    fn api(&self) -> &dyn Server;
-
-    /// Returns the limits for destinations.
-    fn host(&self) -> &Host;
-
-    /// Fails unless both connectors run without lag.
-    fn check_running(&self) -> Result<(), Hindrance>;
-
-    /// Removes the connectors' secrets from a message.
-    fn redact(&self, text: &str) -> String;
-
-    /// Reads the pipeline's settings and state from the log.
-    fn observe(&self) -> impl Future<Output = Result<Observation, Hindrance>>;
-
-    /// Returns the end offset of a trail.
-    fn trail_end(&self, trail: &str) -> impl Future<Output = Result<u64, CommandError>>;
-
-    /// Returns true if the target has confirmed every record of the trail before `end`.
-    fn has_confirmed(
-        &self,
-        trail: &str,
-        end: u64,
-    ) -> impl Future<Output = Result<bool, CommandError>>;
-}
 
 /// Does the work that is due, records its results in `ledger`, and schedules the next step.
 pub async fn step(server: &impl AuditServer, ledger: &mut Ledger, schedule: &mut Schedule) {
@@ -151,12 +108,6 @@ async fn caught_up(server: &impl AuditServer, offset: u64) -> Result<Observation
         server.check_running()?;
     }
     Ok(seen)
-}
-
-impl Observation {
-    fn connectors(&self) -> Pipeline {
-        self.pipeline.connectors(self.settings.each_ref())
-    }
 }
 
 async fn run(
@@ -261,9 +212,12 @@ impl<S: AuditServer> Step<'_, S> {
             let result = self.compare(&plan, table, ledger, work, until).await;
             let entry = ledger.table(&name);
             if let Some(difference) = &mut entry.difference {
-                let report = difference.as_report(table.source(), table.target());
-                difference.remedy = advice(&self.pipeline, &plan.all, &[&report]).text;
+                difference.remedy = self.remedy(&plan, table, difference);
             }
+            let result = match result {
+                Ok(()) if pace.repairs => self.repair(&plan, table, entry).await,
+                result => result,
+            };
             match result {
                 Ok(()) => {}
                 Err(Interruption::Step(hindrance)) => return Err(hindrance),
@@ -275,6 +229,57 @@ impl<S: AuditServer> Step<'_, S> {
             }
         }
         Ok(())
+    }
+
+    fn remedy(&self, plan: &Plan, table: &CopiedTable, difference: &Difference) -> String {
+        let report = difference.as_report(table.source(), table.target());
+        let advice = advice(&self.pipeline, &plan.all, &[&report]);
+        let keeps_extra = report.counts[DifferenceKind::Extra as usize] > 0
+            && scope::kept_rows(&self.pipeline).is_some();
+        match advice.has_snapshot && !keeps_extra {
+            true => {
+                format!("run highwater pipeline repair {}", shell_word(&self.pipeline.source.name))
+            }
+            false => advice.text,
+        }
+    }
+
+    /// Has the source read the table's missing and different rows for this sink. The next step waits
+    /// for that read.
+    async fn repair(
+        &mut self,
+        plan: &Plan,
+        table: &CopiedTable,
+        entry: &mut Table,
+    ) -> Result<(), Interruption> {
+        let Some((columns, keys)) = entry.rows_to_repair() else { return Ok(()) };
+        let [source, target] = &mut self.databases;
+        let names = scope::captured_names(table.source(), &plan.all, &self.seen.captured);
+        let has_keys = names.iter().all(|name| self.seen.pipeline.record_key(name).is_some());
+        let key = source.source_key(table.source(), &columns).await?.filter(|_| has_keys);
+        let conditions = key.and_then(|key| key.conditions(&keys)).unwrap_or_default();
+        let Some((condition, keys)) = conditions.first() else { return Ok(()) };
+        // A wrong row that stays could hold a unique value of a repaired one, and stop the sink.
+        let is_complete = conditions.len() == 1
+            && entry.has_only_rows_to_repair()
+            && !scope::keeps_rows(&self.pipeline);
+        if !is_complete && target.has_other_unique_index(table.target()).await? {
+            return Ok(());
+        }
+        // So could a parent row that is missing too.
+        if scope::enforces_foreign_keys(&self.pipeline) {
+            let links = target.foreign_keys(std::slice::from_ref(table.target())).await?;
+            if links.iter().any(|link| link.table == *table.target()) {
+                return Ok(());
+            }
+        }
+        for name in names {
+            let mut repair = self.seen.repair_of(&name);
+            repair.condition = Some(condition.clone());
+            self.server.request_repair(&self.seen.captured, &repair).await?;
+        }
+        entry.note_repair(keys);
+        Err(Hindrance::Waiting("the source is reading rows for a repair".to_owned()).into())
     }
 
     async fn plan(&mut self) -> Result<Plan, Hindrance> {
@@ -494,5 +499,5 @@ fn confirmed_row(JudgedRow { key, kind, columns, .. }: JudgedRow) -> Option<Row>
         DifferenceKind::Different => RowKind::Different,
         DifferenceKind::Unsettled => return None,
     };
-    Some(Row { key, kind, columns, confirmed_at: 0 })
+    Some(Row { key, kind, columns, confirmed_at: 0, is_requested: false })
 }

@@ -13,7 +13,7 @@ use super::ledger::{RangeResult, Row, RowKind, Work};
 use super::schedule::{Pace, Reads};
 use super::{Hindrance, Ledger, Schedule, Side, scope};
 
-const PACE: Pace = Pace { percent: 1, interval: Duration::from_hours(1) };
+const PACE: Pace = Pace { percent: 1, interval: Duration::from_hours(1), repairs: false };
 const MINUTE: i64 = 60_000;
 
 fn ledger(tables: &[&str]) -> Ledger {
@@ -28,6 +28,7 @@ fn range(keys: std::ops::Range<u32>, is_last: bool) -> RangeResult {
         kind: RowKind::Missing,
         columns: Vec::new(),
         confirmed_at: 0,
+        is_requested: false,
     };
     let confirmed = keys.map(row).collect();
     RangeResult { is_last, key_columns: vec!["id".to_owned()], confirmed, ..Default::default() }
@@ -203,4 +204,22 @@ fn a_partitioned_table_is_compared_whole_only_if_all_partitions_are_captured() {
     }
     let stale = [("s.a".to_owned(), ReadState::Stale)].into();
     assert!(scope::exemptions(&all, &stale, &[]).keys().eq([&name("a"), &name("root")]));
+}
+
+#[test]
+fn a_row_is_repaired_once_for_each_pass_and_an_extra_row_never() {
+    let mut ledger = ledger(&["a"]);
+    let due =
+        |ledger: &mut Ledger| ledger.table("a").rows_to_repair().map(|(_, keys)| keys.concat());
+    scan(&mut ledger, "a", range(1..3, false), 1_000);
+    assert!(!ledger.table("a").has_only_rows_to_repair());
+    scan(&mut ledger, "a", range(0..0, true), 2_000);
+    assert!(ledger.table("a").has_only_rows_to_repair());
+    ledger.table("a").note_repair(&[vec!["1".to_owned()]]);
+    assert_eq!(due(&mut ledger).unwrap(), ["2"]);
+    let mut next = range(1..3, true);
+    next.confirmed[1].kind = RowKind::Extra;
+    scan(&mut ledger, "a", next, 61 * MINUTE);
+    assert_eq!(due(&mut ledger).unwrap(), ["1"]);
+    assert!(!ledger.table("a").has_only_rows_to_repair());
 }

@@ -1,6 +1,7 @@
 //! Detects writes to the source database during or after a cut-over.
 
-use highwater_api::topics::{PageEnd, RecordPage};
+use highwater_api::topics::{PageEnd, Record, RecordPage};
+use highwater_cdc::repair;
 use highwater_control::connector::Pipeline;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{Marker, Phase};
@@ -13,6 +14,14 @@ use super::{Run, STILL_REPLICATING};
 use crate::waiting::catch_up::{self, through_outage};
 
 pub(super) const CHANGED: &str = "CUTOVER_SOURCE_CHANGED";
+
+const PAGE: usize = 100;
+
+/// Returns true for a record of another sink's repair, which is no change of the source.
+pub(super) fn is_for_another(record: &Record, sink: &str) -> bool {
+    let mut headers = record.headers.iter();
+    headers.any(|header| header.name == repair::HEADER && header.value.as_deref() != Some(sink))
+}
 
 /// Checks whether the source database has changed since the trail topic ended at `offset`. Returns
 /// a description of the first change for an error message, or `None` if there is no change.
@@ -30,19 +39,28 @@ async fn first_change(
     if reached.offset == offset {
         return Ok(None);
     }
-    let path = format!(
-        "/highwater/v1/topics/{}/records?from={offset}&limit=1",
-        segment(&pipeline.trail())
-    );
+    let (trail, mut from) = (segment(&pipeline.trail()), offset);
     let unknown = || "a captured table".to_owned();
-    let page: RecordPage = match through_outage(async || fetch(api, &path).await).await {
-        Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
-        page => page?,
-    };
-    let Some(record) = page.records.into_iter().next() else {
-        // The offsets belong to transaction markers, unless retention has deleted records.
-        let is_complete = page.from.parse() == Ok(offset) && page.stopped == PageEnd::End;
-        return Ok((!is_complete).then(unknown));
+    let record = loop {
+        // The route truncates the records of a longer page sooner.
+        let limit = if from == offset { 1 } else { PAGE };
+        let path = format!("/highwater/v1/topics/{trail}/records?from={from}&limit={limit}");
+        let page: RecordPage = match through_outage(async || fetch(api, &path).await).await {
+            Err(error) if error.exit == Exit::Denied => return Ok(Some(unknown())),
+            page => page?,
+        };
+        let is_empty = page.records.is_empty();
+        let mut records = page.records.into_iter();
+        if let Some(record) = records.find(|record| !is_for_another(record, &pipeline.sink.name)) {
+            break record;
+        }
+        // The other offsets belong to transaction markers, unless retention has deleted records.
+        match page.next.parse() {
+            _ if page.from.parse() != Ok(from) => return Ok(Some(unknown())),
+            _ if page.stopped == PageEnd::End => return Ok(None),
+            Ok(next) if !is_empty => from = next,
+            _ => return Ok(Some(unknown())),
+        }
     };
     let text = record.value.flatten().unwrap_or_default();
     let value: Value = serde_json::from_str(&text).unwrap_or_default();

@@ -13,6 +13,7 @@ use highwater_control::text::{segment, shell_word};
 use serde_json::Value;
 
 use super::Run;
+use super::changes::is_for_another;
 use crate::verify::verdict::DIFFERENT;
 use crate::waiting::catch_up::{self, POLL_INTERVAL, through_outage};
 use crate::waiting::halted;
@@ -31,6 +32,7 @@ async fn has_record(
     trail: &str,
     mut from: u64,
     op: &str,
+    sink: &str,
 ) -> Result<bool, CommandError> {
     let (trail, text) = (segment(trail), segment(&format!(r#""op":"{op}""#)));
     loop {
@@ -42,7 +44,7 @@ async fn has_record(
             let value: Value = serde_json::from_str(&text).unwrap_or_default();
             value.get("payload").unwrap_or(&value)["op"].as_str().is_none_or(|own| own == op)
         };
-        if page.records.into_iter().any(is_match) {
+        if page.records.into_iter().filter(|record| !is_for_another(record, sink)).any(is_match) {
             return Ok(true);
         }
         match page.next.parse() {
@@ -115,7 +117,7 @@ impl Run<'_> {
         let (api, Pipeline { source, sink, .. }) = (self.api, pipeline);
         self.databases.reach_source().await?;
         let end = catch_up::barrier(api, &source.name).await?.offset;
-        self.refuse_sweeping_changes(marker).await?;
+        self.refuse_sweeping_changes(marker, &sink.name).await?;
         self.log.say("changes", "resuming the sink; after an interruption, run this command again");
         (marker.phase, marker.until) = (Phase::Applying, end);
         self.databases.store(marker).await?;
@@ -133,9 +135,13 @@ impl Run<'_> {
     }
 
     /// Fails if a change since the cut-over could remove rows that applications wrote to the target.
-    async fn refuse_sweeping_changes(&self, marker: &Marker) -> Result<(), CommandError> {
+    async fn refuse_sweeping_changes(
+        &self,
+        marker: &Marker,
+        sink: &str,
+    ) -> Result<(), CommandError> {
         for (op, description) in SWEEPING {
-            if has_record(self.api, &marker.trail, marker.offset, op).await? {
+            if has_record(self.api, &marker.trail, marker.offset, op, sink).await? {
                 let what = format!(
                     "the source's changes include {description}, which could remove data that applications wrote to the target"
                 );

@@ -181,7 +181,7 @@ pub(super) fn pipeline(root: Node) -> Result<PipelineSpec> {
         return Err(Mistake::new(extra.line, cause, "split the pipeline"));
     }
     let destinations = listed.into_iter().map(destination).collect::<Result<_>>()?;
-    Ok(PipelineSpec { path: String::new(), name, source, destinations })
+    Ok(PipelineSpec { name, source, destinations, ..PipelineSpec::default() })
 }
 
 fn destination((key, node): (String, Node)) -> Result<DestinationSpec> {

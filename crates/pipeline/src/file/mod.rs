@@ -102,6 +102,8 @@ pub struct PipelineSpec {
     pub(crate) name: Text,
     pub(crate) source: PartSpec,
     pub(crate) destinations: Vec<DestinationSpec>,
+    /// Whether it was derived from a stored pipeline, so that nobody has seen its lines.
+    pub(crate) is_edit: bool,
 }
 
 impl PipelineSpec {
@@ -112,8 +114,20 @@ impl PipelineSpec {
     /// secret.
     pub fn read(text: &str, path: &str) -> Result<Self, CommandError> {
         let read = tree::parse(text).and_then(fields::pipeline);
-        let mut spec = read.map_err(|mistake| mistake.into_error(path))?;
+        let mut spec = read.map_err(|it| {
+            let place = place(path, it.line);
+            it.into_error(&place)
+        })?;
         path.clone_into(&mut spec.path);
+        spec.anchor_paths();
+        Ok(spec)
+    }
+
+    /// Checks an edited pipeline by the rules of a file.
+    pub(crate) fn into_edit(self) -> Result<Self, CommandError> {
+        let read = tree::parse(&self.to_yaml()).and_then(fields::pipeline);
+        let mut spec = read.map_err(|mistake| mistake.into_error(""))?;
+        spec.is_edit = true;
         spec.anchor_paths();
         Ok(spec)
     }
@@ -136,12 +150,16 @@ impl PipelineSpec {
         cause: impl Into<String>,
         suggestion: impl Into<String>,
     ) -> CommandError {
-        Mistake::new(line, cause, suggestion).into_error(&self.path)
+        Mistake::new(line, cause, suggestion).into_error(&self.place(line))
     }
 
     /// Makes an error name the line of this file that caused it.
     pub(crate) fn locate(&self, line: usize, error: CommandError) -> CommandError {
-        error.after(&place(&self.path, line))
+        error.after(&self.place(line))
+    }
+
+    fn place(&self, line: usize) -> String {
+        if self.is_edit { String::new() } else { place(&self.path, line) }
     }
 }
 
@@ -157,8 +175,8 @@ impl Mistake {
         Self { line, cause: cause.into(), suggestion: suggestion.into() }
     }
 
-    fn into_error(self, path: &str) -> CommandError {
-        let what = place(path, self.line) + &safe(self.cause);
+    fn into_error(self, place: &str) -> CommandError {
+        let what = place.to_owned() + &safe(self.cause);
         CommandError::unchanged(Exit::Usage, MISTAKE, what).remedy(safe(self.suggestion))
     }
 }

@@ -68,7 +68,7 @@ pub(super) fn planned(name: &str, steps: Vec<PlanStep>) -> PipelinePlan {
     })
 }
 
-async fn run(
+pub(super) async fn run(
     context: Context<'_>,
     request: &FileRequest,
     spec: &PipelineSpec,
@@ -120,14 +120,18 @@ async fn run(
         return Ok(plan);
     }
     record.approved = risky().cloned().collect();
-    (record.digest, record.file) = (digest, Some(request.path.clone()).filter(|it| !it.is_empty()));
     record.trail.clone_from(&changes.trail);
-    record.held.clear();
-    if plan.state != PlanState::Unchanged {
+    // An edit repeats every stored setting, so a later file must not take them for its own.
+    if !spec.is_edit {
+        record.digest = digest;
+        record.file = Some(request.path.clone()).filter(|it| !it.is_empty());
+        record.held.clear();
         // A later file can then remove a setting, even if this change does not finish.
         for (part, _) in parts(&wanted, &changes) {
             record.keys.entry(part.name.clone()).or_default().extend(part.keys.keys().cloned());
         }
+    }
+    if plan.state != PlanState::Unchanged {
         let mut run = Run { context, pipeline, changes: &changes, record: &mut record };
         Box::pin(run.perform(&mut checked, effects)).await?;
         plan.state = PlanState::Applied;
@@ -227,9 +231,11 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
     let keys = |of: fn(&WantedPart, &Change) -> BTreeSet<String>| {
         parts(wanted, changes).map(|(part, change)| (part.name.clone(), of(part, change))).collect()
     };
-    record.keys = keys(|part, _| part.keys.keys().cloned().collect());
-    record.known_keys =
-        keys(|_, change| change.after.keys().cloned().chain(["begin".to_owned()]).collect());
+    if !wanted.spec.is_edit {
+        record.keys = keys(|part, _| part.keys.keys().cloned().collect());
+        record.known_keys =
+            keys(|_, change| change.after.keys().cloned().chain(["begin".to_owned()]).collect());
+    }
     record.phase = Phase::Applied;
     record.starting.clear();
     record.is_source_changed = false;

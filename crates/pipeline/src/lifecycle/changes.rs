@@ -121,7 +121,9 @@ impl<'a> Comparison<'a, '_> {
 
     fn merged(&self, part: &WantedPart, stored: Option<&StoredConnector>) -> Result<Change> {
         let mut after = stored.map_or_else(|| part.defaults.clone(), |it| it.config.clone());
-        let earlier = self.pipeline.record.keys.get(&part.name).filter(|_| stored.is_some());
+        // An edit is no new version of the file, so it omits nothing.
+        let is_new_version = stored.is_some() && !self.wanted.spec.is_edit;
+        let earlier = self.pipeline.record.keys.get(&part.name).filter(|_| is_new_version);
         after.retain(|key, value| {
             let is_cleared =
                 part.cleared.contains(&key.as_str()) && !matches!(value.trim(), "" | "[]");

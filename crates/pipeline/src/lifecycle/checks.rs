@@ -79,7 +79,7 @@ impl Checks<'_> {
         let mut endpoint = None;
         let mut checked = Checked::default();
         if needs_catalog {
-            endpoint = self.endpoint(changes)?;
+            endpoint = self.endpoint(&changes.source.after)?;
             checked.catalog = self.catalog(endpoint.clone(), changes).await?;
         }
         if let Some(catalog) = &checked.catalog {
@@ -98,7 +98,7 @@ impl Checks<'_> {
                 continue;
             }
             if endpoint.is_none() {
-                endpoint = self.endpoint(changes)?;
+                endpoint = self.endpoint(&changes.source.after)?;
             }
             let copy = Box::pin(self.copy(destination, changes, endpoint.clone())).await;
             checked.copies.push((index, copy.map_err(|error| self.located(part, error))?));
@@ -161,15 +161,15 @@ impl Checks<'_> {
     }
 
     /// Returns the source database with its login, if it can be queried.
-    fn endpoint(&self, changes: &Changes<'_>) -> Result<Option<Endpoint>> {
+    pub(super) fn endpoint(&self, config: &Settings) -> Result<Option<Endpoint>> {
         let kinds = self.context.kinds;
-        let source = kinds.source_of_class(setting(&changes.source.after, CLASS));
+        let source = kinds.source_of_class(setting(config, CLASS));
         let engine = source.and_then(|source| kinds.engine_of_class(source.classes().first()?));
         let (Some(engine), Some(spelling)) = (engine, &self.wanted.spelling) else {
             return Ok(None);
         };
         let located = |error| self.located(&self.wanted.source, error);
-        let mut settings = self.resolve(&changes.source.after).map_err(located)?;
+        let mut settings = self.resolve(config).map_err(located)?;
         let url = spelling.endpoint.as_ref();
         if let Some(url) = url {
             settings

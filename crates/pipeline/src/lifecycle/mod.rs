@@ -11,18 +11,21 @@
 //! | `names` | whether the file's tables and columns exist |
 //! | `effects` | what a change reads, reveals and stops |
 //! | `export` | the file that describes a stored pipeline |
+//! | `picker` | how a ticked or unticked name changes a file's lists |
 //!
-//! `checks` asks the databases, and `apply`, `delete`, `status` and `verify` are the operations.
+//! `checks` asks the databases, and `apply`, `edit`, `delete`, `status` and `verify` are the operations.
 
 mod apply;
 mod changes;
 mod checks;
 mod delete;
 mod discover;
+mod edit;
 mod effects;
 mod export;
 mod names;
 mod overlap;
+mod picker;
 mod platform;
 mod record;
 mod selection;
@@ -38,10 +41,11 @@ use highwater_control::text::{safe, segment};
 
 pub use apply::{apply, plan};
 pub use delete::delete;
+pub use edit::{edit, selectable_tables};
 pub use platform::{Context, Notes, Platform, StoredConnector};
 pub use record::{applied_files, is_changing};
 pub use status::{export, list, pause, resume, show};
-pub use verify::{Verified, verify};
+pub use verify::{Verified, verify, verify_only};
 
 /// The error code for a change that the pipeline's state does not allow.
 pub const REFUSED: &str = "PIPELINE_REFUSED";

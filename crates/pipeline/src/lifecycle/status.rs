@@ -16,6 +16,7 @@ use super::export::{source_url, spec};
 use super::selection::{Lists, names_of};
 use super::wanted::WEBHOOK_URL;
 use super::{Context, StoredConnector, refused};
+use crate::file::PipelineSpec;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -39,13 +40,18 @@ pub async fn show(context: Context<'_>, name: &str) -> Result<PipelineStatus> {
 /// Returns a pipeline as a file.
 pub async fn export(context: Context<'_>, name: &str) -> Result<PipelineFile> {
     let observed = Observed::read(context).await?;
-    let pipeline = observed.named(name)?;
+    Ok(build!(PipelineFile { text: stored_spec(context, observed.named(name)?)?.to_yaml() }))
+}
+
+/// Describes a pipeline as a file would. Fails if its source connector does not exist.
+pub(super) fn stored_spec(context: Context<'_>, pipeline: &Pipeline) -> Result<PipelineSpec> {
+    let name = &pipeline.name;
     let source = pipeline.source.as_ref().ok_or_else(|| {
         let remedy =
             format!("highwater pipeline delete {}{}", shell_word(name), url_flag(context.api));
         refused(format!("the source connector of pipeline {name} was deleted"), remedy)
     })?;
-    Ok(build!(PipelineFile { text: spec(context, pipeline, source).to_yaml() }))
+    Ok(spec(context, pipeline, source))
 }
 
 /// Pauses the source and the sinks.

@@ -1,8 +1,10 @@
-//! Compares each copy of a pipeline with its source, through the server's logins.
+//! Compares each copy of a pipeline with its source, through the server's logins, and repairs it.
 
 use std::time::Duration;
 
+use highwater_api::build;
 use highwater_api::lifecycle::PipelineStatus;
+use highwater_api::repair::{RepairPlan, RepairRequest};
 use highwater_api::verify::{
     ComparedTable, FinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
@@ -13,7 +15,7 @@ use highwater_control::text::{columns, safe};
 use highwater_control::units::grouped;
 use serde_json::{Value, json};
 
-use super::route;
+use super::{listed, route};
 use crate::verify::verdict::DIFFERENT;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -21,42 +23,108 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The most keys that are printed for one table.
 const MAX_KEYS: usize = 10;
 
-/// The comparison of each copy, by the destination's name.
-pub struct Verified(Vec<(String, VerifyStatus)>);
+/// The comparison of each copy.
+pub struct Verified(Vec<Compared>);
+
+struct Compared {
+    /// The destination's name in the pipeline.
+    name: String,
+    sink: String,
+    status: VerifyStatus,
+}
 
 /// Runs one pass over every copy of a pipeline, one after another.
 pub async fn verify(api: &dyn Server, name: &str) -> Result<Verified, CommandError> {
+    verify_only(api, name, None).await
+}
+
+/// Does what [`verify`] does, but only for the destination `only` if that is given.
+pub async fn verify_only(
+    api: &dyn Server,
+    name: &str,
+    only: Option<&str>,
+) -> Result<Verified, CommandError> {
     let pipeline: PipelineStatus = fetch(api, &route(name, "status")).await?;
-    let (mut results, mut progress) = (Vec::new(), api.operator().progress());
-    for copy in pipeline.destinations.iter().filter(|destination| destination.kind == "copy") {
+    let copies = pipeline.destinations.iter().filter(|destination| destination.kind == "copy");
+    if let Some(only) = only.filter(|only| copies.clone().all(|copy| copy.name != *only)) {
+        let names: Vec<_> = copies.map(|copy| &copy.name).collect();
+        let what = format!("pipeline {} has no copy named {}", safe(name), safe(only));
+        let remedy = format!("name one of its copies: {}", safe(listed(&names)));
+        return Err(CommandError::usage(what).remedy(remedy));
+    }
+    let mut results = Vec::new();
+    for copy in copies.filter(|copy| only.is_none_or(|only| copy.name == only)) {
         let path = own_path(&copy.part, "/verify");
         let mut status: VerifyStatus = fetch(api, &path).await?;
         if status.obstacle.clone().flatten().is_none() {
             status = post(api, &path, &VerifyRequest::default()).await?;
         }
-        while let VerifyStage::Unfinished(stage) = &status.stage
-            && matches!(stage.state, VerifyState::Running | VerifyState::Cancelling)
-        {
-            progress.say(&format!("{}: {}", copy.name, stage.step.as_deref().unwrap_or_default()));
-            tokio::time::sleep(POLL_INTERVAL).await;
-            status = fetch(api, &path).await?;
-        }
-        results.push((copy.name.clone(), status));
+        let mut compared = Compared { name: copy.name.clone(), sink: copy.part.clone(), status };
+        compared.wait(api).await?;
+        results.push(compared);
     }
     Ok(Verified(results))
 }
 
+impl Compared {
+    async fn wait(&mut self, api: &dyn Server) -> Result<(), CommandError> {
+        let mut progress = api.operator().progress();
+        while let VerifyStage::Unfinished(stage) = &self.status.stage
+            && matches!(stage.state, VerifyState::Running | VerifyState::Cancelling)
+        {
+            progress.say(&format!("{}: {}", self.name, stage.step.as_deref().unwrap_or_default()));
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.status = fetch(api, &own_path(&self.sink, "/verify")).await?;
+        }
+        Ok(())
+    }
+
+    fn is_different(&self) -> bool {
+        matches!(&self.status.stage, VerifyStage::Finished(it) if it.state == VerifyState::Different)
+    }
+}
+
 impl Verified {
+    /// Returns the plan for each copy that differs, with the destination's name.
+    pub async fn repair_plans(
+        &self,
+        api: &dyn Server,
+    ) -> Result<Vec<(String, RepairPlan)>, CommandError> {
+        let mut plans = Vec::new();
+        for copy in self.0.iter().filter(|copy| copy.is_different()) {
+            let plan = fetch(api, &own_path(&copy.sink, "/repair")).await;
+            let named =
+                |error: CommandError| error.after(&format!("destination {}: ", safe(&copy.name)));
+            plans.push((copy.name.clone(), plan.map_err(named)?));
+        }
+        Ok(plans)
+    }
+
+    /// Runs a destination's plan, and replaces its result with that of the comparison afterwards.
+    pub async fn repair(
+        &mut self,
+        api: &dyn Server,
+        destination: &str,
+        plan: &RepairPlan,
+    ) -> Result<(), CommandError> {
+        let Some(copy) = self.0.iter_mut().find(|copy| copy.name == destination) else {
+            return Ok(());
+        };
+        let request = build!(RepairRequest { comparison: plan.comparison.clone() });
+        copy.status = post(api, &own_path(&copy.sink, "/repair"), &request).await?;
+        copy.wait(api).await
+    }
+
     /// Returns the results as one object.
     pub fn json(&self) -> Value {
         let all: Value =
-            self.0.iter().map(|(name, status)| (name.clone(), json!(status))).collect();
+            self.0.iter().map(|copy| (copy.name.clone(), json!(copy.status))).collect();
         json!({ "equal": self.outcome().is_ok(), "destinations": all })
     }
 
     /// Returns the results for a terminal.
     pub fn text(&self) -> String {
-        let section = |(name, status): &(String, VerifyStatus)| match &status.stage {
+        let section = |Compared { name, status, .. }: &Compared| match &status.stage {
             VerifyStage::Finished(result) => {
                 format!("{}: {}\n{}", safe(name), result.state, tables(result))
             }
@@ -70,7 +138,7 @@ impl Verified {
         let failed = |code, what: String| {
             CommandError::new(Exit::Failed, code, what).kept("both sides; they were only read")
         };
-        let unequal = |(name, status): &(String, VerifyStatus)| match &status.stage {
+        let unequal = |Compared { name, status, .. }: &Compared| match &status.stage {
             VerifyStage::Finished(result) if result.state == VerifyState::Equal => None,
             VerifyStage::Finished(result) => {
                 let details =

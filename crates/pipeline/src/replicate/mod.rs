@@ -20,10 +20,11 @@ use highwater_control::remedy::RETRY;
 use highwater_control::server::configs::changed_keys;
 use highwater_control::server::status::failure;
 use highwater_control::server::{Server, existing, path, url_flag};
-use highwater_control::text::{facts, plain, shell_word};
+use highwater_control::text::{facts, items, plain, shell_word};
 use serde_json::Value;
 
 use self::launch::Launch;
+use crate::audit::ENABLED as AUDIT;
 use crate::capture::Attachment;
 use crate::membership::sink_name;
 use crate::source::plan::{Plan, SourceRequest, TABLES, TRAIL, tables_of};
@@ -117,7 +118,20 @@ impl Replication {
             Some(stored) if is_unchanged => stored.clone(),
             _ => self.target.sink_config(api.operator(), &self.draft)?,
         };
+        if self.draft.stored_sink.is_none() && self.draft.source.is_some() {
+            self.enable_audit(api).await;
+        }
         self.target.check_sink(api, &self.draft).await
+    }
+
+    /// Turns the audit on, unless the operator has decided, or the sink or the server lacks it.
+    async fn enable_audit(&mut self, api: &dyn Server) {
+        let config = &mut self.draft.sink_config;
+        let path = format!("/connector-plugins/{}/config", plain(&config["connector.class"]));
+        let keys = api.get(&path).await.unwrap_or_default();
+        if config[AUDIT].is_null() && items(&keys).iter().any(|key| key["name"] == AUDIT) {
+            config[AUDIT] = "true".into();
+        }
     }
 
     /// Derives the source's configuration again, after the plan or the login has changed.

@@ -10,7 +10,7 @@ use highwater_verify::{DifferenceKind, Listed, TableReport};
 pub(crate) struct Advice {
     pub(crate) text: String,
     /// Whether the text recommends a snapshot. The console then offers a button for it.
-    pub(super) has_snapshot: bool,
+    pub(crate) has_snapshot: bool,
 }
 
 /// Returns advice for the user on repairing the tables that differ between source and target.
@@ -41,7 +41,11 @@ pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&Table
 
 /// Returns the reason why a new snapshot would not make a target table equal to its source
 /// table. Returns `None` if a snapshot would repair the table.
-fn obstacle(pipeline: &Pipeline, report: &TableReport, is_captured: bool) -> Option<String> {
+pub(crate) fn obstacle(
+    pipeline: &Pipeline,
+    report: &TableReport,
+    is_captured: bool,
+) -> Option<String> {
     let (source, sink, table) = (&pipeline.source, &pipeline.sink, &report.source);
     let [missing, extra, different, _] = report.counts;
     let lacks_schema = report.is_missing || !report.missing_columns.is_empty();

@@ -29,7 +29,7 @@ use crate::membership::{between, writes_to};
 use crate::source::plan::table_lists;
 use crate::waiting::wait_for_pipeline;
 
-pub use stored::{SourceFeed, StoredPipeline};
+pub use stored::{Findings, SourceFeed, StoredPipeline};
 
 /// The result of `highwater verify`.
 pub struct Verification {

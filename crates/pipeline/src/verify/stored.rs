@@ -1,7 +1,7 @@
 //! Verifies a replication inside the server, with the settings and logins of its connectors. A
 //! request names only the sink, so it cannot choose what is contacted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use highwater_control::kind::{
 use highwater_control::selection::{narrow_comparison, qualified, selected};
 use highwater_control::server::Server;
 use highwater_database::Address;
-use highwater_verify::{CopyOptions, Database, Engine, Listed, TableReport};
+use highwater_verify::{CopyOptions, Database, Engine, Listed, Options, TableReport};
 use serde_json::json;
 
 use super::advice::{Advice, advice};
@@ -29,6 +29,18 @@ use crate::waiting::wait_for_pipeline;
 
 /// Maximum time for which a comparison waits until the pipeline has caught up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The most keys that a comparison keeps for a repair: of one table, and of one database.
+const MAX_TABLE_KEYS: usize = 10_000;
+const MAX_KEYS: usize = 200_000;
+
+/// The complete result of a comparison, from which a repair is planned. It has the keys of rows.
+#[derive(Default)]
+pub struct Findings {
+    pub(crate) comparison: Comparison,
+    /// All tables of the source.
+    pub(crate) all: Vec<Listed>,
+}
 
 /// The source whose trail a sink reads.
 #[derive(Default)]
@@ -52,6 +64,8 @@ pub struct StoredPipeline {
     engine: Engine,
     /// The first parts of the captured tables' names.
     namespaces: BTreeSet<String>,
+    /// The columns of each table's record key.
+    record_keys: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl StoredPipeline {
@@ -78,6 +92,11 @@ impl StoredPipeline {
         let engine = engine
             .ok_or_else(|| refused("only a PostgreSQL, MySQL or MariaDB source can be compared"))?;
         let current = feed.descriptions.iter().filter(|table| !table.identity.is_dropped);
+        let record_key = |table: &TableDescription| {
+            let key = table.columns.iter().filter(|column| column.key);
+            (table.table.clone(), key.map(|column| column.name.clone()).collect())
+        };
+        let record_keys = current.clone().map(record_key).collect();
         let namespaces = current.filter_map(|table| name_parts(&table.table).into_iter().next());
         Ok(Self {
             source: feed.name.to_owned(),
@@ -85,6 +104,7 @@ impl StoredPipeline {
             kind,
             engine,
             namespaces: namespaces.collect(),
+            record_keys,
         })
     }
 
@@ -105,6 +125,18 @@ impl StoredPipeline {
         recheck: Option<Duration>,
         redact: &dyn Fn(&str) -> String,
     ) -> Result<FinishedComparison, CommandError> {
+        Ok(self.find_differences(api, host, settings, recheck, redact).await?.0)
+    }
+
+    /// Does what [`Self::verify`] does, and also returns what a repair needs.
+    pub async fn find_differences(
+        &self,
+        api: &dyn Server,
+        host: &Host,
+        settings: [&Settings; 2],
+        recheck: Option<Duration>,
+        redact: &dyn Fn(&str) -> String,
+    ) -> Result<(FinishedComparison, Findings), CommandError> {
         let pipeline = self.connectors(settings);
         let compared = Box::pin(self.compare(api, host, &pipeline, settings, recheck)).await;
         let (mut comparison, all) = compared.map_err(|mut error| {
@@ -115,7 +147,12 @@ impl StoredPipeline {
         for error in comparison.reports.iter_mut().filter_map(|report| report.error.as_mut()) {
             error.what = redact(&error.what);
         }
-        Ok(result(&comparison, &pipeline, &all))
+        Ok((result(&comparison, &pipeline, &all), Findings { comparison, all }))
+    }
+
+    /// Returns the columns by which the sink finds a row of a captured table, if there are any.
+    pub(crate) fn record_key(&self, table: &str) -> Option<&BTreeSet<String>> {
+        self.record_keys.get(table).filter(|columns| !columns.is_empty())
     }
 
     /// Pairs the connectors' names with their settings.
@@ -193,6 +230,8 @@ impl StoredPipeline {
             verifier.connect(api.operator(), options.base.statement_timeout).await?;
             let all = database.tables().await?;
             let tables = self.select(api, &*verifier, pipeline, &all, &mut options).await?;
+            options.base.max_keys =
+                (MAX_KEYS / tables.len().max(1)).clamp(options.base.max_keys, MAX_TABLE_KEYS);
             let mut side = SourceTables::new(database, &address, &tables, options);
             side.is_whole = tables.len() == all.len();
             side.has_default_recheck = recheck.is_none();
@@ -215,6 +254,8 @@ fn refused(what: impl Into<String>) -> CommandError {
 fn result(comparison: &Comparison, pipeline: &Pipeline, all: &[Listed]) -> FinishedComparison {
     let mut result = report::body(comparison);
     for (entry, report) in result.tables.iter_mut().zip(&comparison.reports) {
+        entry.keys.truncate(Options::default().max_keys);
+        entry.keys.shrink_to_fit();
         entry.table = Some(qualified(&report.source));
         entry.remedy = report.is_different().then(|| remedy(comparison, pipeline, all, report));
     }

@@ -73,7 +73,7 @@ pub(super) async fn forget(sink: &str, resolved: &Settings) -> Result<(), Comman
     Ok(())
 }
 
-async fn has_table(target: &mut Database, table: &str) -> Result<bool, CommandError> {
+pub(super) async fn has_table(target: &mut Database, table: &str) -> Result<bool, CommandError> {
     if target.engine == Engine::Postgres {
         return Ok(!target.value(&format!("SELECT to_regclass('{table}')")).await?.is_empty());
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_connector::{name_part, qualified_name};
 use highwater_control::connector::Connector;
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::CommandError;
@@ -11,11 +12,12 @@ use highwater_control::operator::Operator;
 use highwater_control::text::{plain, safe};
 use highwater_database::Address;
 use highwater_database::conversion::Rules;
-use highwater_verify::{CopyOptions, Database, Engine, Scope, compare_copy};
+use highwater_verify::{CopyOptions, Database, Engine, Scope, TableName, compare_copy};
 use serde_json::{Map, Value};
 
 use super::config::{configure_comparison, table_format, target_settings, uses_url_schema};
 use super::cutover::marker::is_released;
+use super::stored::has_table;
 
 /// The verifier of a database whose URL the operator has given.
 pub(super) struct UrlVerifier {
@@ -124,6 +126,28 @@ impl Verifier for StoredVerifier {
 
     async fn is_cut_over(&self, target: &mut Database, source: &str, sink: &str) -> bool {
         is_released(target, source, Some(sink)).await
+    }
+
+    async fn is_shared(
+        &self,
+        target: &mut Database,
+        table: &TableName,
+        sink: &str,
+    ) -> Result<bool, CommandError> {
+        if !has_table(target, "highwater_tables").await? {
+            return Ok(false);
+        }
+        // A table in the session's default schema is registered without it. A sink that merges tables
+        // registers none, and has only the row of the copy's state, whose name begins with `#`.
+        let names = [qualified_name(&table.schema, &table.table), name_part(&table.table).into()];
+        let rows = names.iter().flat_map(|name| [name.clone(), format!("#{name}")]);
+        let rows: Vec<_> = rows.map(|name| target.engine.literal(&name)).collect();
+        let sql = format!(
+            "SELECT 1 FROM highwater_tables WHERE target_table IN ({}) AND connector <> {}",
+            rows.join(", "),
+            target.engine.literal(sink)
+        );
+        Ok(!target.rows(&sql).await?.is_empty())
     }
 
     async fn compare(

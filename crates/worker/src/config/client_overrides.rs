@@ -82,6 +82,11 @@ pub(crate) fn is_secret(key: &str) -> bool {
     parted(key).is_some_and(secret)
 }
 
+/// Returns the reason why a key has no effect, if its help is marked with one.
+pub fn reason_to_ignore(documentation: &str) -> Option<&str> {
+    documentation.strip_prefix(IGNORED)
+}
+
 /// Returns the keys in `given` that are accepted but have no effect, such as ignored client
 /// overrides and unused converter options. `keys` are the keys that the worker defines for this
 /// connector.
@@ -93,8 +98,7 @@ pub(crate) fn without_effect(given: &Properties, keys: &[ConfigKey]) -> Vec<With
     let options = converter_keys::idle(given).into_iter();
     let options = options.map(|(key, reason)| WithoutEffect { key, reason });
     let ignored = given.keys().filter_map(|name| {
-        let reason =
-            keys.iter().find(|key| key.covers(name))?.documentation.strip_prefix(IGNORED)?;
+        let reason = reason_to_ignore(keys.iter().find(|key| key.covers(name))?.documentation)?;
         Some(WithoutEffect { key: name.clone(), reason: reason.trim_end_matches('.') })
     });
     given.iter().filter_map(without).chain(options).chain(ignored).collect()

@@ -202,10 +202,19 @@ impl Herder {
         }
         // Servers that see the same trail send the same id, so the source reads once.
         let value = baseline::request(&trail.scan.fingerprint(), &tables);
+        self.signal(&source.report, value).await
+    }
+
+    /// Writes a request to the signals topic of the source that has made `report`.
+    pub(crate) async fn signal(
+        &self,
+        report: &baseline::SourceTables,
+        value: String,
+    ) -> Result<(), ConnectorError> {
         let record = OutgoingRecord {
-            topic: source.report.signals_topic.as_str().into(),
+            topic: report.signals_topic.as_str().into(),
             partition: Some(0),
-            key: Some(source.report.signal_key.clone().into()),
+            key: Some(report.signal_key.clone().into()),
             value: Some(value.into()),
             headers: Vec::new(),
         };

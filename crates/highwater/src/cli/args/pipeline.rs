@@ -68,6 +68,20 @@ pub(crate) enum PipelineCommand {
     Resume(PipelineName),
     /// Compare each copy with the source. Exit code 1 if one differs or could not be compared.
     Verify(PipelineName),
+    /// Compare each copy, read the rows that differ again for it, and compare it again.
+    ///
+    /// Shows the plan and asks first, because it overwrites and removes rows in the copy. Other
+    /// destinations receive nothing. Exit code 1 if a copy still differs.
+    Repair {
+        #[command(flatten)]
+        pipeline: PipelineName,
+        /// Repair only this destination.
+        #[arg(long, value_name = "NAME")]
+        destination: Option<String>,
+        /// Consent without being asked.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Remove a pipeline with its connectors, streams, topics, slot and publication. Copied data stays.
     Delete {
         #[command(flatten)]

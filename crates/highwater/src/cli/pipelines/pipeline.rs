@@ -5,11 +5,12 @@ use highwater_api::lifecycle::{
     DeleteRequest, PartStatus, PipelineFile, PipelineList, PipelinePlan, PipelineStatus, Steered,
 };
 use highwater_control::error::{CommandError, Exit, OUTPUT_CLOSED};
+use highwater_control::operator::Operator as _;
 use highwater_control::server::{Server, fetch, post, url_flag};
 use highwater_control::text::{columns, facts, or_dash, safe, shell_word};
 use highwater_pipeline::file::JSON_SCHEMA;
-use highwater_pipeline::lifecycle::{self, NOT_FOUND, PIPELINES, route};
-use serde_json::json;
+use highwater_pipeline::lifecycle::{self, NOT_FOUND, PIPELINES, UNCONFIRMED, Verified, route};
+use serde_json::{Value, json};
 
 use super::plans;
 use crate::cli::api::Api;
@@ -71,16 +72,59 @@ async fn perform(api: &Api, format: Output, command: &PipelineCommand) -> Result
         PipelineCommand::Resume(pipeline) => steer(api, pipeline, "resume").await?,
         PipelineCommand::Verify(pipeline) => {
             let verified = lifecycle::verify(api, &name_of(api, pipeline).await?).await?;
-            // A reader that has gone away must not turn a difference into exit code 0.
-            return match output::result(format, &verified.json(), &verified.text())
-                .map_err(CommandError::from)
-            {
-                Err(error) if error.code != OUTPUT_CLOSED => Err(error),
-                _ => verified.outcome(),
-            };
+            return print_comparison(format, &verified.json(), &verified);
+        }
+        PipelineCommand::Repair { pipeline, destination, yes } => {
+            let name = name_of(api, pipeline).await?;
+            let verified = lifecycle::verify_only(api, &name, destination.as_deref()).await?;
+            return repair(api, format, verified, *yes).await;
         }
     };
     Ok(report.print(format)?)
+}
+
+fn print_comparison(format: Output, json: &Value, verified: &Verified) -> Result<(), CommandError> {
+    // A reader that has gone away must not turn a difference into exit code 0.
+    match output::result(format, json, &verified.text()).map_err(CommandError::from) {
+        Err(error) if error.code != OUTPUT_CLOSED => Err(error),
+        _ => verified.outcome(),
+    }
+}
+
+async fn repair(
+    api: &Api,
+    format: Output,
+    mut verified: Verified,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let (terminal, plans) = (Terminal(format), verified.repair_plans(api).await?);
+    for (destination, plan) in &plans {
+        let steps: Vec<_> =
+            plan.tables.iter().map(|it| (safe(&it.table), safe(&it.sentence))).collect();
+        terminal.print(&format!(
+            "Plan for destination {}\n{}\n",
+            safe(destination),
+            facts(&steps)
+        ))?;
+    }
+    let with_plans = |verified: &Verified| {
+        let mut json = verified.json();
+        json["repairs"] = plans.iter().map(|(name, plan)| (name.clone(), json!(plan))).collect();
+        json
+    };
+    let mut due = plans.iter().filter(|(_, plan)| plan.has_work()).peekable();
+    if due.peek().is_some() && !yes && terminal.confirm("Change these tables?")? != Some(true) {
+        if format == Output::Json {
+            output::json(&with_plans(&verified))?;
+        }
+        let what = "a repair overwrites or removes rows in the copy, and needs consent";
+        return Err(CommandError::unchanged(Exit::Refused, UNCONFIRMED, what)
+            .remedy("run this command again with --yes"));
+    }
+    for (destination, plan) in due {
+        verified.repair(api, destination, plan).await?;
+    }
+    print_comparison(format, &with_plans(&verified), &verified)
 }
 
 fn conclude(format: Output, plan: &PipelinePlan) -> Result<(), CommandError> {

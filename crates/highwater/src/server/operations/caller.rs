@@ -17,6 +17,7 @@ use tower_service::Service as _;
 use super::Operations;
 
 /// The sender of a request that has passed the access check.
+#[derive(Clone)]
 pub(super) struct Caller {
     pub(super) operations: Arc<Operations>,
     pub(super) session: Session,

@@ -1,10 +1,10 @@
-//! The routes that list, plan, apply, export, pause, resume and delete whole pipelines.
+//! The routes that list, plan, apply, edit, export, pause, resume and delete whole pipelines.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::Path;
+use axum::extract::{Path, RawQuery};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
@@ -32,6 +32,8 @@ pub(super) fn routes() -> Router<Arc<Operations>> {
         .route("/highwater/v1/pipelines/apply", post(apply))
         .route("/highwater/v1/pipelines/{pipeline}/status", get(show))
         .route("/highwater/v1/pipelines/{pipeline}/file", get(export))
+        .route("/highwater/v1/pipelines/{pipeline}/tables", get(tables))
+        .route("/highwater/v1/pipelines/{pipeline}/edit", post(edit))
         .route("/highwater/v1/pipelines/{pipeline}/pause", post(pause))
         .route("/highwater/v1/pipelines/{pipeline}/resume", post(resume))
         .route("/highwater/v1/pipelines/{pipeline}/delete", post(delete))
@@ -66,6 +68,23 @@ async fn apply(caller: Caller, body: Bytes) -> Response {
     let work = async move |context: Context<'_>| {
         lifecycle::apply(context, &parsed::<FileRequest>(&body)?).await
     };
+    respond_with_plan(caller, work).await
+}
+
+async fn tables(caller: Caller, Path(name): Path<String>, RawQuery(query): RawQuery) -> Response {
+    let query = query.unwrap_or_default();
+    let mut parameters = form_urlencoded::parse(query.as_bytes());
+    let destination =
+        parameters.find(|(key, _)| key == "destination").map(|(_, it)| it.into_owned());
+    let work = async move |context: Context<'_>| {
+        lifecycle::selectable_tables(context, &name, destination.as_deref()).await
+    };
+    respond(perform(caller, work).await)
+}
+
+async fn edit(caller: Caller, Path(name): Path<String>, body: Bytes) -> Response {
+    let work =
+        async move |context: Context<'_>| lifecycle::edit(context, &name, &parsed(&body)?).await;
     respond_with_plan(caller, work).await
 }
 

@@ -1,5 +1,5 @@
 //! The REST routes of the operations on pipelines. `caller` gives an operation the rights of the
-//! request's sender, and `platform` the state that no route exposes. `folder` applies the followed
+//! request's sender, and `platform` and `sink_view` the state that no route exposes. `folder` applies the followed
 //! pipeline files, `audit` runs in the background, and the other modules are the routes.
 
 pub(super) mod audit;
@@ -8,6 +8,7 @@ mod folder;
 mod lifecycle;
 mod pipelines;
 mod platform;
+mod sink_view;
 mod verify;
 
 use std::net::SocketAddr;

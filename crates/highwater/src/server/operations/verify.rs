@@ -1,4 +1,5 @@
-//! The routes that start, report and cancel `highwater verify` for a sink.
+//! The routes that start, report and cancel `highwater verify` for a sink, and that repair what it
+//! has found. A repair is a comparison with a step before it.
 //!
 //! A comparison runs on the server that received the request. Its result stays in that server's
 //! memory until the next comparison, or until the sink's configuration changes.
@@ -15,22 +16,22 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use highwater_api::build;
 use highwater_api::problem::ErrorObject;
+use highwater_api::repair::{RepairPlan, RepairRequest};
 use highwater_api::verify::{
     FinishedComparison, UnfinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
-use highwater_control::connector::Connector;
 use highwater_control::error::{CommandError, Exit, within};
-use highwater_control::kind::Kinds;
 use highwater_control::operator::{Event, Operator, Progress};
-use highwater_pipeline::verify::{SourceFeed, StoredPipeline};
+use highwater_pipeline::audit::AuditServer as _;
+use highwater_pipeline::repair::{self, Plan};
+use highwater_pipeline::verify::{Findings, StoredPipeline};
 use highwater_reports::response::http_error;
-use highwater_worker::{Feed, SinkInputs, Worker};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde_json::json;
 use tokio::sync::Notify;
 
 use super::caller::{Caller, LocalApi};
+use super::sink_view::{SinkView, inputs, pipeline_of};
 use super::{BUSY, Operations};
 
 /// Maximum number of comparisons that run at once, because each keeps two databases busy.
@@ -38,10 +39,14 @@ const MAX_RUNNING: usize = 2;
 const TIME_LIMIT: Duration = Duration::from_hours(24);
 const MAX_RECHECK_SECONDS: u64 = 3_600;
 const MAX_WARNINGS: usize = 50;
+const PLAN_TIME_LIMIT: Duration = Duration::from_mins(10);
+
+const COMPARE_FIRST: &str = "run highwater pipeline repair, which compares first";
 
 pub(super) fn routes() -> Router<Arc<Operations>> {
     Router::new()
         .route("/highwater/v1/connectors/{name}/verify", get(show).post(start).delete(cancel))
+        .route("/highwater/v1/connectors/{name}/repair", get(show_repair).post(start_repair))
         .layer(Extension(Arc::new(Jobs::default())))
 }
 
@@ -66,6 +71,8 @@ struct JobStatus {
     is_cancelled: bool,
     finished_at: Option<Timestamp>,
     result: Option<Result<FinishedComparison, CommandError>>,
+    /// The details of a finished comparison.
+    findings: Option<Arc<Findings>>,
 }
 
 impl Progress for &Job {
@@ -100,6 +107,10 @@ impl Job {
             cancellation,
             status,
         }
+    }
+
+    fn id(&self) -> String {
+        self.started_at.as_nanosecond().to_string()
     }
 
     fn is_running(&self) -> bool {
@@ -190,50 +201,10 @@ fn refusal(CommandError { exit, code, what, remedy, .. }: CommandError) -> Respo
     let status = match exit {
         Exit::NotFound => StatusCode::NOT_FOUND,
         Exit::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+        _ if code == repair::REFUSED || code == BUSY => StatusCode::CONFLICT,
         _ => StatusCode::BAD_REQUEST,
     };
     http_error(status, &code, &what, &remedy)
-}
-
-pub(super) async fn inputs(worker: &Worker, name: &str) -> Result<SinkInputs, CommandError> {
-    if worker.summary(name).is_none() {
-        let what = format!("Connector {name} not found");
-        return Err(CommandError::unchanged(Exit::NotFound, "CONNECTOR_NOT_FOUND", what)
-            .remedy("highwater connector list"));
-    }
-    let inputs = worker.sink_inputs(name).await.map_err(|error| {
-        let exit = if error.code == "CONFIG_INVALID" { Exit::Refused } else { Exit::Unreachable };
-        CommandError::unchanged(exit, error.code, error.what).remedy(error.remedy)
-    })?;
-    inputs.ok_or_else(|| {
-        let what = format!("connector {name} is a source");
-        CommandError::unchanged(Exit::Refused, "REQUEST_INVALID", what)
-            .remedy("name the sink of the replication")
-    })
-}
-
-/// Returns the pipeline that ends in a sink, or the reason why it cannot be verified.
-pub(super) fn pipeline_of(
-    kinds: &Kinds,
-    sink: &str,
-    inputs: &SinkInputs,
-) -> Result<StoredPipeline, CommandError> {
-    let mut only = None;
-    if let [Feed { source: Some(source), trail: Some(trail), class, descriptions, .. }] =
-        &inputs.feeds[..]
-    {
-        let feed = only.insert(SourceFeed::default());
-        feed.name = source;
-        feed.class = class;
-        feed.trail = trail;
-        feed.descriptions = descriptions;
-    }
-    StoredPipeline::of(
-        kinds,
-        &Connector::new(sink, json!(inputs.settings.resolved)),
-        inputs.settings.class,
-        only,
-    )
 }
 
 async fn compare(
@@ -252,7 +223,76 @@ async fn compare(
     let redact = |text: &str| source.redact(&sink.redact(text));
     let recheck = job.recheck_seconds.map(Duration::from_secs);
     let api = LocalApi { caller, operator: job };
-    pipeline.verify(&api, host, [&source.resolved, &sink.resolved], recheck, &redact).await
+    let settings = [&source.resolved, &sink.resolved];
+    let (result, findings) =
+        pipeline.find_differences(&api, host, settings, recheck, &redact).await?;
+    job.status.lock().findings = Some(Arc::new(findings));
+    Ok(result)
+}
+
+/// Runs a part of a repair, and removes the connectors' secrets from its error.
+async fn with_view<T>(
+    api: LocalApi<'_>,
+    sink: &str,
+    work: impl AsyncFnOnce(&SinkView<'_>) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    let cluster = api.caller.operations.host.cluster();
+    let view = SinkView::new(api, &cluster, None, sink);
+    Box::pin(work(&view)).await.map_err(|mut error| {
+        error.what = view.redact(&error.what);
+        error
+    })
+}
+
+/// Plans the repair of what the sink's newest comparison has found. Also returns that comparison.
+async fn plan_repair(
+    caller: Caller,
+    jobs: &Jobs,
+    name: &str,
+) -> Result<(Arc<Job>, Plan), CommandError> {
+    let operations = Arc::clone(&caller.operations);
+    let inputs = inputs(&operations.worker, name).await?;
+    let job = jobs.get(name).filter(|job| job.settings == inputs.settings.shown);
+    let findings = job.as_ref().and_then(|job| job.status.lock().findings.clone());
+    let (job, findings) = job.zip(findings).ok_or_else(|| {
+        let what = "this server has no finished comparison of the sink with its current settings";
+        repair::refused(what, COMPARE_FIRST.to_owned())
+    })?;
+    let sink = name.to_owned();
+    let work = async move || {
+        let api = LocalApi { caller: &caller, operator: &() };
+        let planning = with_view(api, &sink, async |view| repair::plan(view, &findings).await);
+        within(PLAN_TIME_LIMIT, planning).await
+    };
+    Ok((job, operations.run(work).await.flatten()?))
+}
+
+async fn show_repair(
+    caller: Caller,
+    Extension(jobs): Extension<Arc<Jobs>>,
+    Path(name): Path<String>,
+) -> Result<Json<RepairPlan>, Response> {
+    let (job, plan) = plan_repair(caller, &jobs, &name).await.map_err(refusal)?;
+    Ok(Json(build!(RepairPlan { comparison: job.id(), tables: plan.tables })))
+}
+
+async fn start_repair(
+    caller: Caller,
+    Extension(jobs): Extension<Arc<Jobs>>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Response, Response> {
+    let request: RepairRequest = serde_json::from_slice(&body).map_err(|error| {
+        let what = format!("the request body is invalid: {error}");
+        let remedy = r#"send {"comparison": TEXT}, with the text from a GET of this route"#;
+        refusal(CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what).remedy(remedy))
+    })?;
+    let (job, plan) = plan_repair(caller.clone(), &jobs, &name).await.map_err(refusal)?;
+    if job.id() != request.comparison {
+        let what = "the consent is for another comparison than the newest one";
+        return Err(refusal(repair::refused(what, COMPARE_FIRST.to_owned())));
+    }
+    launch(caller, &jobs, &name, job.recheck_seconds, Some(plan)).await.map_err(refusal)
 }
 
 async fn show(
@@ -277,19 +317,39 @@ async fn start(
     body: Bytes,
 ) -> Result<Response, Response> {
     let VerifyRequest { recheck_seconds, .. } = options(&body).map_err(refusal)?;
+    launch(caller, &jobs, &name, recheck_seconds, None).await.map_err(refusal)
+}
+
+/// Starts a comparison, after the repair `plan` if there is one.
+async fn launch(
+    caller: Caller,
+    jobs: &Jobs,
+    name: &str,
+    recheck_seconds: Option<u64>,
+    plan: Option<Plan>,
+) -> Result<Response, CommandError> {
     let operations = Arc::clone(&caller.operations);
-    let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
-    let pipeline = pipeline_of(&operations.kinds, &name, &inputs).map_err(refusal)?;
+    let inputs = inputs(&operations.worker, name).await?;
+    let pipeline = pipeline_of(&operations.kinds, name, &inputs)?;
     let job = Arc::new(Job::new(pipeline.names().source, inputs.settings.shown, recheck_seconds));
-    jobs.add(&name, &job, |sink| operations.worker.summary(sink).is_some()).map_err(|what| {
-        http_error(StatusCode::CONFLICT, BUSY, &what, "wait for that comparison, or cancel it")
+    jobs.add(name, &job, |sink| operations.worker.summary(sink).is_some()).map_err(|what| {
+        CommandError::unchanged(Exit::Failed, BUSY, what)
+            .remedy("wait for that comparison, or cancel it")
     })?;
     let (running, ending) = (Arc::clone(&job), Arc::clone(&job));
     let work = async move || {
+        let steps = async {
+            if let Some(plan) = plan {
+                let api = LocalApi { caller: &caller, operator: &*running };
+                let sink = pipeline.names().sink;
+                with_view(api, sink, async |view| repair::run(view, plan).await).await?;
+            }
+            compare(&caller, &running, &pipeline).await
+        };
         tokio::select! {
             biased;
             () = running.cancellation.notified() => Ok(FinishedComparison::default()),
-            result = within(TIME_LIMIT, compare(&caller, &running, &pipeline)) => result,
+            result = within(TIME_LIMIT, steps) => result,
         }
     };
     tokio::spawn(async move { ending.finish(operations.run(work).await.flatten()) });
@@ -313,6 +373,8 @@ async fn cancel(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn job() -> Arc<Job> {

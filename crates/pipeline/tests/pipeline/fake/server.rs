@@ -80,6 +80,7 @@ impl State {
                 }
                 json!({ "response": self.streams.get(*name)? })
             }
+            ("GET", ["connector-plugins", _, "config"]) => json!([]),
             _ => panic!("unexpected request {method} {path}"),
         })
     }

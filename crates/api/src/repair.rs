@@ -1,0 +1,58 @@
+//! The repair of the differences that a comparison has found.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::open_enum::open_enum;
+
+/// The plan for the differences of a sink's newest comparison. It has no keys of rows.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RepairPlan {
+    /// The identity of the comparison, which a request for the repair must repeat.
+    pub comparison: String,
+    /// The tables that differ.
+    pub tables: Vec<TableRepair>,
+}
+
+impl RepairPlan {
+    /// Returns true if the repair would change a table.
+    pub fn has_work(&self) -> bool {
+        self.tables.iter().any(|table| table.method != RepairMethod::None)
+    }
+}
+
+open_enum! {
+    /// The ways to repair a table.
+    RepairMethod {
+        /// Only the rows that differ are read again.
+        Rows = "rows",
+        /// The whole table is read again.
+        Table = "table",
+        /// The table cannot be repaired.
+        None = "none",
+    }
+}
+
+/// The repair of one table.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct TableRepair {
+    /// The table's name in the source.
+    pub table: String,
+    /// What is read.
+    pub method: RepairMethod,
+    /// Whether rows that only the target has are removed.
+    pub removes: bool,
+    /// The step in plain words.
+    pub sentence: String,
+}
+
+/// The consent to a repair.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RepairRequest {
+    /// The `comparison` of the plan.
+    pub comparison: String,
+}

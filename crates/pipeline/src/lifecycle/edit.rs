@@ -1,0 +1,196 @@
+//! Changes a stored pipeline without a file. The change is made in the pipeline's export, which is
+//! then planned and applied like any file.
+
+use highwater_api::build;
+use highwater_api::lifecycle::{FileRequest, Phase, PipelinePlan};
+use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables};
+use highwater_api::pipelines::OfferedTable;
+use highwater_control::error::CommandError;
+use highwater_control::selection::name_filter;
+use highwater_control::text::shell_word;
+use serde_json::{Map, json};
+
+use super::apply::{reserve, run};
+use super::checks::Checks;
+use super::discover::{Observed, Pipeline};
+use super::picker::Picker;
+use super::selection::{STREAM_KEYS, WEBHOOK_KEYS};
+use super::status::stored_spec;
+use super::wanted::Wanted;
+use super::{Context, refused};
+use crate::file::{DestinationSpec, PartSpec, PipelineSpec, Selection, Text};
+use crate::guided::catalog::Catalog;
+use crate::source::plan::{EXCLUDED_TABLES, TABLES};
+use crate::source::spelling::Spelling;
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// Lists the tables and columns of a destination, or else of the source. A destination that does
+/// not exist gets the choices of a new one.
+pub async fn selectable_tables(
+    context: Context<'_>,
+    name: &str,
+    destination: Option<&str>,
+) -> Result<SelectableTables> {
+    let observed = Observed::read(context).await?;
+    let pipeline = observed.named(name)?;
+    let spec = stored_spec(context, pipeline)?.into_edit()?;
+    let offer = match Offer::read(context, pipeline, &spec, destination).await? {
+        Ok(offer) => offer,
+        Err(obstacle) => {
+            return Ok(build!(SelectableTables { obstacle: Some(obstacle.to_owned()) }));
+        }
+    };
+    let selection = match destination {
+        Some(key) => find(&spec, key).map(|it| it.part.selection.clone()).unwrap_or_default(),
+        None => spec.source.selection,
+    };
+    Ok(build!(SelectableTables { tables: offer.picker().ticks(&selection) }))
+}
+
+/// Plans a change, and runs it if the request asks for that and has any consent that it needs.
+pub async fn edit(context: Context<'_>, name: &str, request: &EditRequest) -> Result<PipelinePlan> {
+    let _reservation = request.apply.then(|| reserve(name)).transpose()?;
+    let observed = Observed::read(context).await?;
+    let pipeline = observed.named(name)?;
+    if let Some(file) = pipeline.record.file.as_ref().filter(|it| context.platform.follows(it)) {
+        let what = format!("pipeline {name} is managed by the file {file}");
+        return Err(refused(what, "change that file; the server applies it within seconds"));
+    }
+    let mut spec = stored_spec(context, pipeline)?;
+    if let Some(key) = &request.remove {
+        // An interrupted removal may already have deleted it.
+        if find(&spec, key).is_none() && pipeline.record.phase != Phase::Changing {
+            return Err(unknown(name, key));
+        }
+        spec.destinations.retain(|destination| destination.key != *key);
+    }
+    if let Some(new) = &request.add {
+        add(&mut spec, pipeline, new)?;
+    }
+    let mut spec = spec.into_edit()?;
+    if let Some(change) = &request.select {
+        let offer = Offer::read(context, pipeline, &spec, change.destination.as_deref()).await?;
+        let offer = offer.map_err(|obstacle| refused(obstacle.to_owned(), with_a_file(name)))?;
+        let selection = selection_of(&mut spec, change.destination.as_deref())?;
+        offer.picker().apply(selection, change).map_err(|what| refused(what, with_a_file(name)))?;
+    }
+    let consent = build!(FileRequest { approve: request.approve.clone() });
+    Box::pin(run(context, &consent, &spec, request.apply)).await
+}
+
+fn with_a_file(name: &str) -> String {
+    let name = shell_word(name);
+    format!(
+        "make another change; or edit the output of highwater pipeline export {name}, and apply it"
+    )
+}
+
+fn unknown(name: &str, key: &str) -> CommandError {
+    let remedy = format!("highwater pipeline show {}", shell_word(name));
+    refused(format!("pipeline {name} has no destination {key}"), remedy)
+}
+
+fn find<'a>(spec: &'a PipelineSpec, key: &str) -> Option<&'a DestinationSpec> {
+    spec.destinations.iter().find(|destination| destination.key == key)
+}
+
+fn selection_of<'a>(spec: &'a mut PipelineSpec, key: Option<&str>) -> Result<&'a mut Selection> {
+    let Some(key) = key else { return Ok(&mut spec.source.selection) };
+    let destination = spec.destinations.iter_mut().find(|destination| destination.key == key);
+    Ok(&mut destination.ok_or_else(|| unknown(&spec.name.value, key))?.part.selection)
+}
+
+fn add(spec: &mut PipelineSpec, pipeline: &Pipeline, new: &NewDestination) -> Result<()> {
+    // A request that was interrupted is repeated.
+    let is_unfinished =
+        |it: &DestinationSpec| pipeline.record.starting.contains(&spec.part_name(it));
+    if find(spec, &new.name).is_some_and(|destination| !is_unfinished(destination)) {
+        let what = format!("pipeline {} already has a destination {}", pipeline.name, new.name);
+        return Err(refused(what, "choose another name"));
+    }
+    let text = |value: &Option<String>| value.clone().map(Text::from);
+    spec.destinations.retain(|destination| destination.key != new.name);
+    spec.destinations.push(DestinationSpec {
+        key: new.name.clone(),
+        part: PartSpec {
+            url: text(&new.url),
+            password: text(&new.password),
+            ..PartSpec::default()
+        },
+        overwrite: new.overwrite,
+        mode: text(&new.mode),
+        secret: text(&new.secret),
+        stream: new.url.is_none().then(Map::new),
+        ..DestinationSpec::default()
+    });
+    Ok(())
+}
+
+/// The tables among which one part chooses.
+struct Offer {
+    spelling: Spelling,
+    tables: Vec<OfferedTable>,
+}
+
+impl Offer {
+    /// Asks the source database. The inner error is the reason why the part has no such choice.
+    async fn read(
+        context: Context<'_>,
+        pipeline: &Pipeline,
+        spec: &PipelineSpec,
+        destination: Option<&str>,
+    ) -> Result<std::result::Result<Self, &'static str>> {
+        let is_opaque = match destination {
+            Some(key) => find(spec, key).is_some_and(has_own_rules),
+            None => has_patterns(&spec.source),
+        };
+        if is_opaque {
+            return Ok(Err("its settings select tables or columns by patterns or rules"));
+        }
+        let source_only = PipelineSpec { destinations: Vec::new(), ..spec.clone() };
+        let wanted = Wanted::of(context, &source_only, true)?;
+        let mut config = pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default();
+        let endpoint = Checks { context, wanted: &wanted, pipeline }.endpoint(&config)?;
+        let (Some(mut endpoint), Some(spelling)) = (endpoint, wanted.spelling) else {
+            return Ok(Err("the tables of this source cannot be listed"));
+        };
+        if destination.is_none() {
+            config.retain(|key, _| ![TABLES, EXCLUDED_TABLES].contains(&key.as_str()));
+        }
+        let config = json!(config);
+        let Some(Catalog { mut tables, .. }) =
+            Catalog::read(context.api.operator(), &mut endpoint, &config).await?
+        else {
+            return Ok(Err("the source has more than 1,000 tables or 20,000 columns"));
+        };
+        let captured = name_filter(&config, "column")?;
+        for OfferedTable { name, columns, .. } in
+            tables.iter_mut().filter(|_| destination.is_some())
+        {
+            columns.retain(|column| captured.accepts(&format!("{name}.{}", column.name)));
+        }
+        Ok(Ok(Self { spelling, tables }))
+    }
+
+    fn picker(&self) -> Picker<'_> {
+        Picker { spelling: &self.spelling, tables: &self.tables }
+    }
+}
+
+/// Returns true if the export could not write a part's selection as lists of names.
+fn has_patterns(part: &PartSpec) -> bool {
+    let is_list = |key: &String| {
+        key.ends_with("clude.list") && (key.starts_with("table.") || key.starts_with("column."))
+    };
+    part.settings.iter().any(|(key, text)| is_list(key) && !text.value.is_empty())
+}
+
+fn has_own_rules(DestinationSpec { part, stream, .. }: &DestinationSpec) -> bool {
+    has_patterns(part)
+        || part.url.is_none() && stream.is_none()
+        || WEBHOOK_KEYS.iter().any(|key| part.settings.contains_key(*key))
+        || stream
+            .iter()
+            .any(|attributes| STREAM_KEYS.iter().any(|key| attributes.contains_key(*key)))
+}

@@ -1,0 +1,206 @@
+//! Decides what a repair reads of one table, and whether it removes rows. No I/O.
+
+use std::collections::BTreeSet;
+
+use highwater_api::build;
+use highwater_api::repair::{RepairMethod, TableRepair};
+use highwater_cdc::repair::Repair;
+use highwater_control::units::grouped;
+use highwater_verify::{DifferenceKind, SourceKey, TableReport};
+
+type Key = Vec<String>;
+
+/// The keys of all rows of a table that differ.
+#[derive(Default)]
+pub(super) struct ListedRows {
+    pub(super) columns: Vec<String>,
+    /// The rows that are missing or different.
+    pub(super) wrong: Vec<Key>,
+    /// The rows that only the target has.
+    pub(super) extra: Vec<Key>,
+}
+
+impl ListedRows {
+    /// Returns `None` unless the report lists every difference by a key.
+    pub(super) fn of(report: &TableReport) -> Option<Self> {
+        let is_complete = report.counts.iter().sum::<u64>() == report.differences.len() as u64
+            && !report.is_abandoned
+            && !report.is_missing
+            && report.missing_columns.is_empty();
+        let first = report.differences.first().filter(|_| is_complete)?;
+        let columns = first.key.iter().map(|(name, _)| name.clone()).collect();
+        let mut listed = Self { columns, ..Self::default() };
+        for row in &report.differences {
+            let key = row.key.iter().map(|(_, value)| value.clone()).collect::<Option<_>>()?;
+            match row.verdict {
+                DifferenceKind::Missing | DifferenceKind::Different => listed.wrong.push(key),
+                DifferenceKind::Extra => listed.extra.push(key),
+                DifferenceKind::Unsettled => {}
+            }
+        }
+        Some(listed)
+    }
+
+    /// Keeps the `absent` keys as extra rows, and makes the other extra rows wrong ones.
+    pub(super) fn keep_extra(&mut self, absent: Vec<Key>) {
+        let kept = BTreeSet::from_iter(&absent);
+        self.wrong.extend(self.extra.drain(..).filter(|key| !kept.contains(key)));
+        self.extra = absent;
+    }
+}
+
+/// The conditions that select the rows which differ.
+#[derive(Default)]
+pub(super) struct RowReads {
+    pub(super) columns: Vec<String>,
+    /// The conditions of the extra rows, each with the keys to remove.
+    pub(super) removals: Vec<(String, Vec<Key>)>,
+    pub(super) reads: Vec<String>,
+    /// The number of rows that `reads` select.
+    pub(super) read_rows: usize,
+}
+
+impl RowReads {
+    /// Returns `None` if a key cannot be written in a condition or in a removal.
+    pub(super) fn of(key: &SourceKey, listed: ListedRows) -> Option<Self> {
+        let removal = |(condition, keys): (String, &[Key])| {
+            Some((condition, keys.iter().map(|it| key.printed(it)).collect::<Option<_>>()?))
+        };
+        Some(Self {
+            removals: key
+                .conditions(&listed.extra)?
+                .into_iter()
+                .map(removal)
+                .collect::<Option<_>>()?,
+            reads: key.conditions(&listed.wrong)?.into_iter().map(|(text, _)| text).collect(),
+            read_rows: listed.wrong.len(),
+            columns: listed.columns,
+        })
+    }
+}
+
+/// The facts about a table besides its comparison.
+#[derive(Default)]
+pub(super) struct Circumstances {
+    /// The reason why no read would make the table equal.
+    pub(super) obstacle: Option<String>,
+    /// The reason why extra rows must stay.
+    pub(super) kept: Option<&'static str>,
+    /// Whether the sink finds the table's rows by a key.
+    pub(super) has_key: bool,
+    /// Whether the copy has a unique index besides its key.
+    pub(super) has_unique_index: bool,
+    /// Whether the sink reports the copy as incomplete, which only a whole snapshot ends.
+    pub(super) is_stale: bool,
+    pub(super) rows: Option<RowReads>,
+}
+
+enum Read {
+    Rows(RowReads),
+    /// Every row, without marks, so that nothing is removed.
+    AllRows,
+    /// Every row, between the marks that make the sink remove all others.
+    Table,
+    Nothing(String),
+}
+
+/// The repair of one table.
+pub(super) struct Choice {
+    read: Read,
+    /// The reason why the table's extra rows stay, if it has some.
+    kept: Option<&'static str>,
+}
+
+pub(super) fn choose(report: &TableReport, circumstances: Circumstances) -> Choice {
+    let Circumstances { obstacle, kept, has_key, has_unique_index, is_stale, rows } = circumstances;
+    // Outside a whole snapshot, the sink lets a row wait for a unique value only briefly. The row that
+    // holds the value must therefore be repaired by the same read.
+    let rows = rows.filter(|rows| !has_unique_index || rows.reads.len() <= 1);
+    let rows = rows.filter(|_| !is_stale || kept.is_some());
+    let [missing, extra, different, _] = report.counts;
+    let has_only_extra = missing + different == 0
+        && !report.is_abandoned
+        && !report.is_missing
+        && report.missing_columns.is_empty();
+    let read = match (obstacle, kept, rows) {
+        (Some(obstacle), ..) => Read::Nothing(obstacle),
+        (_, Some(reason), _) if has_only_extra => Read::Nothing(format!(
+            "its extra rows stay, because {reason}; delete them in the target if you do not need them"
+        )),
+        (_, Some(reason), rows) if has_unique_index && (extra > 0 || rows.is_none()) => {
+            Read::Nothing(format!(
+                "a row that stays could hold the unique value of a repaired one, and {reason}"
+            ))
+        }
+        (.., Some(rows)) => Read::Rows(rows),
+        (_, None, None) => Read::Table,
+        (_, Some(_), None) if has_key => Read::AllRows,
+        (_, Some(reason), None) => {
+            Read::Nothing(format!("it has no key and {reason}, so its rows would be repeated"))
+        }
+    };
+    Choice { read, kept: kept.filter(|_| extra > 0) }
+}
+
+fn rows(count: usize) -> String {
+    format!("{} row{}", grouped(&count.to_string()), if count == 1 { "" } else { "s" })
+}
+
+impl Choice {
+    /// Describes the repair.
+    pub(super) fn step(&self, table: String) -> TableRepair {
+        let (method, removes, mut sentence) = match &self.read {
+            Read::Rows(reads) => {
+                let removed = reads.removals.iter().map(|(_, keys)| keys.len()).sum();
+                let sentence = match (reads.read_rows, removed) {
+                    (read, 0) => format!("Read {} again.", rows(read)),
+                    (0, _) => format!("Remove {} that only the target has.", rows(removed)),
+                    (read, _) => format!(
+                        "Read {} again, and remove {} that only the target has.",
+                        rows(read),
+                        rows(removed)
+                    ),
+                };
+                (RepairMethod::Rows, removed > 0, sentence)
+            }
+            Read::AllRows => (RepairMethod::Table, false, "Read the whole table again.".to_owned()),
+            Read::Table => {
+                let sentence =
+                    "Read the whole table again, and remove the rows that only the target has.";
+                (RepairMethod::Table, true, sentence.to_owned())
+            }
+            Read::Nothing(reason) => {
+                (RepairMethod::None, false, format!("Not repaired: {reason}."))
+            }
+        };
+        if let Some(reason) = self.kept.filter(|_| method != RepairMethod::None) {
+            sentence += &format!(" Its extra rows stay, because {reason}.");
+        }
+        build!(TableRepair { table, method, removes, sentence })
+    }
+
+    /// Returns the requests for one captured table, each built on a new `whole` one. `is_partition`
+    /// is true if several captured tables share the copy.
+    pub(super) fn requests(&self, is_partition: bool, whole: impl Fn() -> Repair) -> Vec<Repair> {
+        let read = |condition: &str| {
+            let mut repair = whole();
+            repair.condition = Some(condition.to_owned());
+            repair
+        };
+        let rows = match &self.read {
+            Read::Rows(rows) => rows,
+            Read::AllRows => return vec![read("TRUE")],
+            Read::Table => return vec![whole()],
+            Read::Nothing(_) => return Vec::new(),
+        };
+        // Removals come first, because an extra row can hold the unique value of a missing one.
+        let removals = rows.removals.iter().map(|(condition, keys)| {
+            let mut repair = read(condition);
+            (repair.key_columns, repair.removals) = (rows.columns.clone(), keys.clone());
+            repair
+        });
+        // One partition's removal can follow the read that another has made of the same key.
+        let again = rows.removals.iter().filter(|_| is_partition).map(|(condition, _)| condition);
+        removals.chain(again.chain(&rows.reads).map(|condition| read(condition))).collect()
+    }
+}

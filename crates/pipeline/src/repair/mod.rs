@@ -1,0 +1,202 @@
+//! Repairs the differences that a comparison has found, through the trail and for one sink.
+//!
+//! `choice` decides what is read of each table. [`plan`] asks the source and the `target`, and
+//! [`run`] sends the requests. Only a later comparison shows whether a repair has succeeded.
+
+mod choice;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use highwater_api::repair::TableRepair;
+use highwater_cdc::repair::Repair;
+use highwater_control::endpoint::STATEMENT_TIMEOUT;
+use highwater_control::error::{CommandError, Exit};
+use highwater_control::selection::qualified;
+use highwater_control::server::path;
+use highwater_control::text::{safe, shell_word};
+use highwater_verify::{Database, TableReport};
+
+use self::choice::{Choice, Circumstances, ListedRows, RowReads, choose};
+use self::target::Hazards;
+use crate::audit::{AuditServer, Hindrance, Observation, scope};
+use crate::verify::Findings;
+use crate::verify::advice::obstacle;
+use crate::waiting::halted;
+
+/// The error code for a repair that the pipeline's state or settings do not allow.
+pub const REFUSED: &str = "REPAIR_REFUSED";
+
+const SHARED: &str = "other tables or connectors write to the same table";
+const SUSPENSION: &str = "foreign.key.suspend.enabled=true";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A planned repair. It has the keys of rows.
+#[derive(Default)]
+pub struct Plan {
+    /// The step for each table that differs.
+    pub tables: Vec<TableRepair>,
+    /// The requests for each captured table, in their order.
+    requests: BTreeMap<String, VecDeque<Repair>>,
+}
+
+/// Returns the error for a repair that cannot be planned.
+pub fn refused(what: impl Into<String>, remedy: String) -> CommandError {
+    CommandError::unchanged(Exit::Refused, REFUSED, what).remedy(remedy)
+}
+
+fn failure(hindrance: Hindrance) -> CommandError {
+    let (Hindrance::Waiting(what)
+    | Hindrance::Obstacle(what)
+    | Hindrance::Failed(what)
+    | Hindrance::Login(_, what)) = hindrance;
+    CommandError::new(Exit::Failed, "REPAIR_FAILED", what)
+        .kept("the rows that were already repaired")
+        .remedy("check highwater status, and repair again")
+}
+
+/// Plans the repair of a comparison's differences. Changes nothing.
+pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan, CommandError> {
+    let seen = server.observe().await.map_err(failure)?;
+    let pipeline = seen.connectors();
+    let Findings { comparison, all } = findings;
+    let different: Vec<_> = comparison.reports.iter().filter(|it| it.is_different()).collect();
+    // A MySQL session can read every captured database.
+    let Some(address) = seen.pipeline.addresses(&seen.settings[0])?.into_iter().next() else {
+        return Ok(Plan::default());
+    };
+    let mut source = Database::connect(&address, "source", STATEMENT_TIMEOUT).await?;
+    let hazards = Hazards::read(server, &seen, &source.name, &different).await?;
+    if comparison.is_cut_over || hazards.is_cut_over {
+        let what = "the target has been cut over, so its own rows may be the right ones";
+        return Err(refused(what, "correct the rows in the target, if they are wrong".to_owned()));
+    } else if let Some(reason) = scope::obstacle(&pipeline, &seen.captured) {
+        let source = shell_word(&pipeline.source.name);
+        let what = format!("the copy may differ on purpose, because {reason}");
+        let remedy = format!("to copy a table again, run highwater snapshot {source} TABLE");
+        return Err(refused(what, remedy));
+    }
+    let mut plan = Plan::default();
+    for report in different {
+        let names = scope::captured_names(&report.source, all, &seen.captured);
+        let writers = comparison.reports.iter().filter(|other| other.target == report.target);
+        let is_shared = writers.count() > 1 || hazards.shared.contains(&report.target);
+        let linked = hazards.linked.contains(&report.target).then(|| {
+            format!(
+                "a foreign key of the target could stop the sink; first run highwater connector patch {} {SUSPENSION}",
+                shell_word(&pipeline.sink.name)
+            )
+        });
+        let mut circumstances = Circumstances {
+            obstacle: obstacle(&pipeline, report, !names.is_empty()).or(linked),
+            kept: is_shared.then_some(SHARED).or_else(|| scope::kept_rows(&pipeline)),
+            has_key: names.iter().all(|name| seen.pipeline.record_key(name).is_some()),
+            has_unique_index: hazards.unique.contains(&report.target),
+            is_stale: names.iter().any(|name| hazards.stale.contains(name)),
+            rows: None,
+        };
+        if circumstances.obstacle.is_none()
+            && circumstances.has_key
+            && let Some(mut listed) = ListedRows::of(report)
+        {
+            if circumstances.kept.is_some() {
+                listed.extra.clear();
+            }
+            circumstances.rows = row_reads(&mut source, &seen, &names, report, listed).await?;
+        }
+        let choice = choose(report, circumstances);
+        plan.tables.push(choice.step(qualified(&report.source)));
+        plan.add(&seen, &names, &choice);
+    }
+    Ok(plan)
+}
+
+/// Returns the conditions for the listed rows, or `None` if they cannot be addressed by their keys.
+async fn row_reads(
+    source: &mut Database,
+    seen: &Observation,
+    names: &[String],
+    report: &TableReport,
+    mut listed: ListedRows,
+) -> Result<Option<RowReads>, CommandError> {
+    let Some(key) = source.source_key(&report.source, &listed.columns).await? else {
+        return Ok(None);
+    };
+    // The comparison may be old. A row that the source has gained since then is only read.
+    let absent = key.absent(source, &listed.extra).await?;
+    listed.keep_extra(absent);
+    let is_record_key = |name: &String| {
+        seen.pipeline.record_key(name).is_some_and(|own| {
+            own.len() == listed.columns.len() && listed.columns.iter().all(|it| own.contains(it))
+        })
+    };
+    let can_remove = seen.has_source_values && names.iter().all(is_record_key);
+    if !can_remove && !listed.extra.is_empty() {
+        return Ok(None);
+    }
+    Ok(RowReads::of(&key, listed))
+}
+
+impl Plan {
+    fn add(&mut self, seen: &Observation, names: &[String], choice: &Choice) {
+        for name in names {
+            let requests = choice.requests(names.len() > 1, || seen.repair_of(name));
+            let queue = self.requests.entry(name.clone()).or_default();
+            // The partitions of a table that is captured as one can ask for the same read.
+            let is_new = |new: &Repair| {
+                !queue.iter().any(|it| it.condition == new.condition && it.removals == new.removals)
+            };
+            let requests: Vec<_> = requests.into_iter().filter(is_new).collect();
+            queue.extend(requests);
+        }
+    }
+}
+
+/// Sends the plan's requests, and waits until the source has written their rows to the trail. Fails
+/// if a connector stops meanwhile.
+pub async fn run(server: &impl AuditServer, plan: Plan) -> Result<(), CommandError> {
+    let seen = server.observe().await.map_err(failure)?;
+    let names = seen.pipeline.names();
+    tokio::select! {
+        biased;
+        error = halted(server.api(), names.source) => Err(error),
+        error = halted(server.api(), names.sink) => Err(error),
+        sent = send(server, plan, &seen) => sent.map_err(failure),
+    }
+}
+
+/// A source queues one such read for each table, so the requests are sent in rounds.
+async fn send(
+    server: &impl AuditServer,
+    mut plan: Plan,
+    first: &Observation,
+) -> Result<(), Hindrance> {
+    let mut progress = server.api().operator().progress();
+    let rounds = plan.requests.values().map(VecDeque::len).max().unwrap_or(0);
+    for round in 1..=rounds + 1 {
+        let seen = loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let seen = server.observe().await?;
+            if scope::is_idle(&seen.captured, |table| plan.requests.contains_key(table)) {
+                break seen;
+            }
+        };
+        if seen.settings != first.settings {
+            return Err(Hindrance::Obstacle("the connectors' settings have changed".to_owned()));
+        }
+        // A sink that a cut-over has stopped would apply the records whenever it is resumed.
+        let sink = seen.pipeline.names().sink;
+        if server.api().get(&path(sink, "/status")).await?["connector"]["state"] != "RUNNING" {
+            return Err(Hindrance::Obstacle(format!("connector {sink} is not running")));
+        }
+        for repair in plan.requests.values_mut().filter_map(VecDeque::pop_front) {
+            progress.say(&format!("repairing {}, part {round} of {rounds}", safe(&repair.table)));
+            server.request_repair(&seen.captured, &repair).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,64 @@
+//! Asks the target for what would make a repair harmful.
+
+use std::collections::BTreeSet;
+
+use highwater_api::target::{SinkTarget, TableState};
+use highwater_control::endpoint::STATEMENT_TIMEOUT;
+use highwater_control::error::CommandError;
+use highwater_control::server::{fetch, own_path};
+use highwater_verify::{Database, TableName, TableReport};
+
+use crate::audit::{AuditServer, Observation, scope};
+
+/// The facts about the copies that differ. Each set has names in the target.
+#[derive(Default)]
+pub(super) struct Hazards {
+    pub(super) is_cut_over: bool,
+    /// The tables that another connector writes too.
+    pub(super) shared: BTreeSet<TableName>,
+    /// The tables with a unique index besides their key.
+    pub(super) unique: BTreeSet<TableName>,
+    /// The tables that an enforced foreign key links to a differing one, so that the order of their
+    /// rows would matter.
+    pub(super) linked: BTreeSet<TableName>,
+    /// The source's names of the tables that the sink reports as incomplete until a whole snapshot.
+    pub(super) stale: BTreeSet<String>,
+}
+
+impl Hazards {
+    /// `database` is the name of the source's database.
+    pub(super) async fn read(
+        server: &impl AuditServer,
+        seen: &Observation,
+        database: &str,
+        different: &[&TableReport],
+    ) -> Result<Self, CommandError> {
+        let sink = seen.pipeline.names().sink;
+        let report: SinkTarget = fetch(server.api(), &own_path(sink, "/target")).await?;
+        let tables = report.feeds.into_iter().flat_map(|feed| feed.tables);
+        let stale = tables.filter(|it| it.state == TableState::Stale).map(|it| it.table).collect();
+        let mut hazards = Self { stale, ..Self::default() };
+        let verifier = seen.pipeline.verifier(server.host(), &seen.settings[1])?;
+        let Some(address) = verifier.address() else { return Ok(hazards) };
+        let mut target = Database::connect(address, "target", STATEMENT_TIMEOUT).await?;
+        // The comparison may be older than the cut-over.
+        hazards.is_cut_over = verifier.is_cut_over(&mut target, database, sink).await;
+        let names: Vec<_> = different.iter().map(|report| report.target.clone()).collect();
+        for name in &names {
+            if verifier.is_shared(&mut target, name, sink).await? {
+                hazards.shared.insert(name.clone());
+            }
+            if target.has_other_unique_index(name).await? {
+                hazards.unique.insert(name.clone());
+            }
+        }
+        if !names.is_empty() && scope::enforces_foreign_keys(&seen.connectors()) {
+            for link in target.foreign_keys(&names).await? {
+                if names.contains(&link.table) && names.contains(&link.parent) {
+                    hazards.linked.extend([link.table, link.parent]);
+                }
+            }
+        }
+        Ok(hazards)
+    }
+}
