@@ -1,4 +1,4 @@
-// Conveniences of the guided start, which also works without this script.
+// Conveniences of the guided start and of a pipeline's forms, which also work without this script.
 
 /** @param {boolean} isBusy @param {string} text */
 function showBusy(isBusy, text) {
@@ -23,7 +23,7 @@ const [draft, step] = ["draft", "step"].map((name) =>
   document.querySelector(`.start [name=${name}]`)?.getAttribute("value"),
 );
 const address = new URLSearchParams({ draft: draft ?? "done", step: step ?? "" });
-if (draft !== "") history.replaceState(null, "", `?${address}`);
+if (draft !== "" && location.pathname === "/console/start") history.replaceState(null, "", `?${address}`);
 
 // The browser's Back button can restore the page as it was left.
 addEventListener("pageshow", () => showBusy(false, ""));

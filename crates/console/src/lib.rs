@@ -13,6 +13,7 @@ mod filters;
 mod login;
 mod overview;
 mod pages;
+mod pipeline;
 mod render;
 mod repair;
 mod replication;
@@ -109,6 +110,7 @@ impl Console {
             .route("/console/codes", get(pages::codes))
             .route("/console/codes/{name}", get(pages::code))
             .merge(start::routes())
+            .merge(pipeline::routes())
             .merge(edit::routes())
             .merge(repair::routes())
             .merge(replication::routes())

@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use highwater_api::edits::EditPlan;
+use highwater_cdc::debezium::keys::RESTRICTED;
 use highwater_control::text::{is_hidden, items, segment};
+use highwater_worker::reason_to_ignore;
 use serde_json::{Map, Value, json};
 
 use crate::visit::text;
@@ -135,6 +137,8 @@ fn field(plan: &EditPlan, definitions: &Value, key: &str, has_focus: bool) -> Va
     let is_secret = is_password || is_misspelt || plan.secret_keys.iter().any(|it| it == key);
     let shown = value.filter(|_| !is_misspelt).unwrap_or_default();
     let help = definition["documentation"].as_str().unwrap_or_default();
+    let is_for_compatibility =
+        reason_to_ignore(help).is_some() || RESTRICTED.iter().any(|(name, ..)| *name == key);
     json!({
         "key": key,
         "value": shown,
@@ -142,7 +146,9 @@ fn field(plan: &EditPlan, definitions: &Value, key: &str, has_focus: bool) -> Va
         "help": help,
         "problems": problems,
         "has_focus": has_focus,
-        "is_main": has_focus || stored.is_some() || change.is_some() || !problems.is_empty()
+        "is_for_compatibility": is_for_compatibility,
+        "is_main": has_focus || change.is_some() || !problems.is_empty()
+            || stored.is_some() && !is_for_compatibility
             || PROMINENT.contains(&key)
             || is_password && definition["importance"] == "HIGH",
         "is_secret": is_secret,

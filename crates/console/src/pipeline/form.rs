@@ -1,0 +1,121 @@
+//! Turns the fields of a pipeline's forms into a request. No I/O.
+//!
+//! Only a box that differs from what the page showed enters the request.
+
+use highwater_api::build;
+use highwater_api::pipeline_edits::{EditRequest, NewDestination, SelectableTables, SelectionEdit};
+use highwater_control::kind::Form;
+use serde_json::{Map, Value};
+
+use crate::visit::text;
+
+type Fields = Map<String, Value>;
+
+/// Returns the tables as the visitor has ticked them. The columns of an unticked table, and those of
+/// a key, stay as they were.
+pub(super) fn ticked(listed: &SelectableTables, fields: &Fields) -> SelectableTables {
+    let mut ticked = listed.clone();
+    for (row, table) in ticked.tables.iter_mut().enumerate() {
+        table.is_selected = fields.contains_key(&format!("t{row}"));
+        for (at, column) in table.columns.iter_mut().enumerate() {
+            if table.is_selected && !column.is_key {
+                column.is_selected = fields.contains_key(&format!("c{row}-{at}"));
+            }
+        }
+    }
+    ticked
+}
+
+/// Returns `None` if no box has changed.
+fn difference(
+    listed: &SelectableTables,
+    fields: &Fields,
+    destination: &str,
+) -> Result<Option<SelectionEdit>, &'static str> {
+    let (ticked, mut edit) = (ticked(listed, fields), SelectionEdit::default());
+    if ticked == *listed {
+        return Ok(None);
+    } else if !ticked.tables.iter().any(|table| table.is_selected) {
+        return Err("no table is ticked");
+    }
+    for (old, new) in listed.tables.iter().zip(ticked.tables) {
+        let columns = old.columns.iter().zip(new.columns);
+        for (_, column) in columns.filter(|(old, new)| old.is_selected != new.is_selected) {
+            let list =
+                if column.is_selected { &mut edit.add_columns } else { &mut edit.remove_columns };
+            list.push([old.name.clone(), column.name]);
+        }
+        match (old.is_selected, new.is_selected) {
+            (false, true) => edit.add_tables.push(new.name),
+            (true, false) => edit.remove_tables.push(new.name),
+            _ => {}
+        }
+    }
+    edit.destination = Some(destination.to_owned()).filter(|name| !name.is_empty());
+    Ok(Some(edit))
+}
+
+pub(super) fn selection(
+    fields: &Fields,
+    listed: &SelectableTables,
+) -> Result<EditRequest, &'static str> {
+    Ok(build!(EditRequest { select: difference(listed, fields, text(fields, "destination"))? }))
+}
+
+pub(super) fn removal(fields: &Fields) -> EditRequest {
+    build!(EditRequest { remove: Some(text(fields, "destination").to_owned()) })
+}
+
+pub(super) fn addition(
+    fields: &Fields,
+    listed: &SelectableTables,
+    forms: &[Form],
+) -> Result<EditRequest, &'static str> {
+    let form = forms.iter().find(|form| form.name == text(fields, "kind"));
+    let form = form.ok_or("no kind of destination is chosen")?;
+    let own = |part: &str| text(fields, &format!("{}_{part}", form.name)).to_owned();
+    let (name, url) = (text(fields, "destination").trim(), own("url").trim().to_owned());
+    if name.is_empty() {
+        return Err("the destination has no name");
+    } else if form.url.is_some() && url.is_empty() {
+        return Err("the destination has no URL");
+    }
+    let secret = Some(own("secret")).filter(|secret| !secret.is_empty());
+    let is_webhook = !form.modes.is_empty();
+    let new = build!(NewDestination {
+        name: name.to_owned(),
+        url: form.url.is_some().then_some(url),
+        password: secret.clone().filter(|_| !is_webhook),
+        secret: secret.filter(|_| is_webhook),
+        mode: is_webhook.then(|| text(fields, "mode").to_owned()),
+        overwrite: form.is_database && fields.contains_key("overwrite")
+    });
+    Ok(build!(EditRequest { add: Some(new), select: difference(listed, fields, name)? }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_changed_boxes_enter_the_request() {
+        let column = |name, is_key, is_selected| json!({ "name": name, "type": "", "is_key": is_key, "is_selected": is_selected });
+        let columns =
+            [column("id", true, true), column("card", false, false), column("note", false, true)];
+        let table = |name| json!({ "name": name, "is_selected": true, "columns": columns });
+        let listed = serde_json::from_value(json!({ "tables": [table("a"), table("b")] })).unwrap();
+        let edit = |boxes: &[&str]| {
+            let fields = boxes.iter().map(|name| ((*name).to_owned(), json!("on"))).collect();
+            selection(&fields, &listed).map(|request| request.select)
+        };
+        assert_eq!(edit(&["t0", "c0-2", "t1", "c1-2"]), Ok(None));
+        assert!(edit(&[]).is_err());
+        let expected = build!(SelectionEdit {
+            remove_tables: vec!["b".to_owned()],
+            remove_columns: vec![["a".to_owned(), "note".to_owned()]]
+        });
+        assert_eq!(edit(&["t0", "c1-1"]), Ok(Some(expected)));
+    }
+}

@@ -1,0 +1,193 @@
+//! A pipeline's page, and the forms that change its destinations, tables and columns.
+//!
+//! Each form ends in the server's plan, which is applied only from the page that shows it. `form`
+//! turns the fields into the request.
+
+mod form;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Extension;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, post};
+use highwater_access::{Operation, Resource};
+use highwater_api::lifecycle::{PipelineFile, PipelinePlan, PipelineStatus, PlanState};
+use highwater_api::overview::ServerOverview;
+use highwater_api::pipeline_edits::{EditRequest, SelectableTables};
+use highwater_connector::url_passwords;
+use highwater_control::text::segment;
+use highwater_pipeline::lifecycle::route;
+use serde_json::{Map, Value, json};
+
+use super::drafts::{Drafts, new_id};
+use super::visit::{Failure, Page, Visit};
+use super::{Routes, overview};
+
+const MAX_DRAFTS: usize = 32;
+const DRAFT_LIFETIME: Duration = Duration::from_mins(30);
+
+/// What a page has shown, so that its form means exactly that.
+#[derive(Clone)]
+enum Draft {
+    Tables(Arc<SelectableTables>),
+    /// The request of a plan, with the consent to it. It can hold secrets.
+    Plan(Box<EditRequest>),
+}
+
+type SharedDrafts = Extension<Arc<Drafts<Draft>>>;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/console/pipelines/{name}", get(show))
+        .route("/console/pipelines/{name}/file", get(download))
+        .route("/console/pipelines/{name}/tables", get(choose_tables))
+        .route("/console/pipelines/{name}/add", get(choose_destination))
+        .route("/console/pipelines/{name}/plan", post(plan))
+        .route("/console/pipelines/{name}/apply", post(apply))
+        .layer(Extension(Arc::new(Drafts::<Draft>::new(MAX_DRAFTS, DRAFT_LIFETIME))))
+}
+
+fn path(visit: &Visit, action: &str) -> String {
+    route(visit.param("name"), action)
+}
+
+async fn show(visit: Visit) -> Page {
+    let status: PipelineStatus = visit.fetch(&path(&visit, "status")).await?;
+    let overview: ServerOverview = visit.fetch(overview::route(&visit)).await?;
+    let may_change = visit.pass.allows(Operation::ClusterAction, Resource::Cluster);
+    let audits = overview.connectors.iter().filter_map(|it| Some((&it.name, it.audit.as_ref()?)));
+    let audits: Map<_, _> = audits.map(|(name, audit)| (name.clone(), json!(audit))).collect();
+    let data = json!({ "name": status.name, "pipeline": status, "audits": audits, "may_change": may_change });
+    Ok(visit.page("pipeline/page.html", &data))
+}
+
+async fn download(visit: Visit) -> Page {
+    let file: PipelineFile = visit.fetch(&path(&visit, "file")).await?;
+    let disposition = format!("attachment; filename=\"{}.yaml\"", segment(visit.param("name")));
+    let media_type = "application/yaml; charset=utf-8".to_owned();
+    let headers = [(header::CONTENT_TYPE, media_type), (header::CONTENT_DISPOSITION, disposition)];
+    Ok((headers, file.text).into_response())
+}
+
+/// Identifies the login and the pipeline to which a draft belongs.
+fn owner(visit: &Visit) -> String {
+    format!("{} {}", visit.owner, visit.param("name"))
+}
+
+fn keep(visit: &Visit, drafts: &Drafts<Draft>, draft: Draft) -> Result<String, Failure> {
+    let id = new_id(visit)?;
+    drafts.put(id.clone(), owner(visit), draft, Instant::now());
+    Ok(id)
+}
+
+fn expired(visit: &Visit) -> Failure {
+    let minutes = DRAFT_LIFETIME.as_secs() / 60;
+    let what = format!("the form was already applied, or is more than {minutes} minutes old");
+    let remedy = "open the pipeline's page, and begin again if the change is missing";
+    visit.fail(StatusCode::CONFLICT, "CONSOLE_FORM_EXPIRED", &what, remedy)
+}
+
+async fn choose_tables(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
+    let query = match visit.field("destination") {
+        "" => String::new(),
+        name => format!("?destination={}", segment(name)),
+    };
+    open_form(&visit, &drafts, "tables", &query).await
+}
+
+async fn choose_destination(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
+    // No destination has the empty name, so these are the choices of a new one.
+    open_form(&visit, &drafts, "add", "?destination=").await
+}
+
+async fn open_form(visit: &Visit, drafts: &Drafts<Draft>, action: &str, query: &str) -> Page {
+    let listed = Arc::new(visit.fetch(&(path(visit, "tables") + query)).await?);
+    let id = keep(visit, drafts, Draft::Tables(Arc::clone(&listed)))?;
+    Ok(show_form(visit, action, &id, &listed, None))
+}
+
+/// Renders a form with the visitor's choices, apart from their secrets.
+fn show_form(
+    visit: &Visit,
+    action: &str,
+    id: &str,
+    listed: &SelectableTables,
+    failure: Option<Failure>,
+) -> Response {
+    let is_shown = |(key, value): &(&String, &Value)| {
+        !key.ends_with("_secret") && url_passwords(value.as_str().unwrap_or_default()).is_empty()
+    };
+    let typed = visit.fields.iter().filter(is_shown);
+    let typed: Map<_, _> = typed.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let status = failure.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let data = json!({
+        "name": visit.param("name"),
+        "action": action,
+        "draft": id,
+        "listed": if failure.is_some() { form::ticked(listed, &visit.fields) } else { listed.clone() },
+        "forms": visit.console.forms,
+        "typed": typed,
+        "failure": failure.map(|failure| failure.error),
+    });
+    visit.page_with(status, "pipeline/form.html", &data)
+}
+
+async fn plan(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
+    let (action, id) = (visit.field("action"), visit.field("draft"));
+    if action == "remove" {
+        let request = form::removal(&visit.fields);
+        let plan = visit.post(&path(&visit, "edit"), &request).await?;
+        return show_plan(&visit, &drafts, request, &plan, None);
+    }
+    let Some(Draft::Tables(listed)) = drafts.find(id, &owner(&visit), Instant::now()) else {
+        return Err(expired(&visit));
+    };
+    let request = match action {
+        "add" => form::addition(&visit.fields, &listed, &visit.console.forms),
+        _ => form::selection(&visit.fields, &listed),
+    };
+    let invalid =
+        |what| visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", what, "correct the form");
+    let planned = async {
+        let request = request.map_err(invalid)?;
+        let plan: PipelinePlan = visit.post(&path(&visit, "edit"), &request).await?;
+        Ok((request, plan))
+    };
+    match planned.await {
+        Ok((request, plan)) => show_plan(&visit, &drafts, request, &plan, None),
+        Err(failure) => Ok(show_form(&visit, action, id, &listed, Some(failure))),
+    }
+}
+
+fn show_plan(
+    visit: &Visit,
+    drafts: &Drafts<Draft>,
+    mut request: EditRequest,
+    plan: &PipelinePlan,
+    notice: Option<&str>,
+) -> Page {
+    (request.apply, request.approve) = (true, Some(plan.hash.clone()));
+    let is_pending = plan.state == PlanState::Planned;
+    let id = is_pending.then(|| keep(visit, drafts, Draft::Plan(Box::new(request)))).transpose()?;
+    let mut data = json!({ "name": plan.name, "plan": plan, "draft": id, "notice": notice });
+    for (at, step) in plan.steps.iter().enumerate() {
+        data["plan"]["steps"][at]["needs_consent"] = step.effect.needs_consent().into();
+    }
+    Ok(visit.page("pipeline/plan.html", &data))
+}
+
+async fn apply(Extension(drafts): SharedDrafts, visit: Visit) -> Page {
+    let id = visit.field("draft");
+    let Some(Draft::Plan(request)) = drafts.find(id, &owner(&visit), Instant::now()) else {
+        return Err(expired(&visit));
+    };
+    // After a failure the draft stays, so that sending the form again continues the change.
+    let plan: PipelinePlan = visit.post(&path(&visit, "edit"), &request).await?;
+    drafts.remove(id);
+    let notice = (plan.state == PlanState::Planned).then_some(
+        "The pipeline has changed meanwhile, so nothing was done. This is the new plan.",
+    );
+    show_plan(&visit, &drafts, *request, &plan, notice)
+}
