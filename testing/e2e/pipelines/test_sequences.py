@@ -1,4 +1,4 @@
-"""Random sequences of file edits, writes and kills. Each destination has exactly what its file selects."""
+"""Random sequences of commands, file edits, writes and kills. Each destination has exactly what its file selects."""
 
 # suite: full
 
@@ -7,7 +7,7 @@ import random
 import subprocess
 import time
 
-from testing.e2e.pipelines.shop import ShopTest
+from testing.e2e.pipelines.shop import PASSWORD, ShopTest
 from testing.support.waiting import wait_until
 
 # The last column of each table can be hidden.
@@ -31,6 +31,7 @@ class Sequences(ShopTest):
             self.write({name: self.login(name) | lists for name, lists in own.items()}, **source)
             with self.subTest(seed=seed, step=step, file=self.file.read_text()):
                 self.apply_through_a_kill()
+                self.run_a_command(source)
                 self.write_rows(step)
                 for name, lists in own.items():
                     self.compare(name, step, lists["tables"], source["exclude_columns"] + lists["exclude_columns"])
@@ -53,6 +54,15 @@ class Sequences(ShopTest):
                 self.server.kill()
             self.serve()
         self.apply("--yes")
+
+    def run_a_command(self, source):
+        """Runs a command that must leave every destination's selection as it is."""
+        url = self.url("shop").replace("app@", f"app:{PASSWORD}@")
+        table = self.draw.choice(source["tables"])
+        narrowing = [["capture", url, "--tables", table, "--count", "0"]]
+        pausing = [["pipeline", "pause"], ["pipeline", "resume"]]
+        for command in self.draw.choice([narrowing, pausing, [["snapshot", "shop", f"public.{table}"]]]):
+            self.highwater(*command)
 
     def write_rows(self, step):
         for table, columns in TABLES.items():

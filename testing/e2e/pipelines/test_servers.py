@@ -1,0 +1,37 @@
+"""A pipeline file on two servers that share Apache Kafka. Each command is sent to each server."""
+
+# suite: full
+
+from testing.e2e.pipelines.shop import ShopTest
+from testing.support import kafka, processes
+from testing.support.server import Server, build
+from testing.support.waiting import wait_until
+
+
+class Servers(ShopTest):
+    def test_either_server_applies_audits_repairs_and_deletes(self):
+        log = kafka.make("apache", self.folder, *processes.free_ports(1))
+        log.start()
+        self.addCleanup(log.stop)
+        servers = []
+        for name in "first", "second":
+            (self.folder / name).mkdir()
+            self.server = Server(build(), self.folder / name, log)
+            self.addCleanup(self.server.stop)
+            self.serve()
+            servers.append(self.server)
+        lake = {"url": f"iceberg:{self.folder}/lake", "settings": {"iceberg.commit.interval.ms": "1000"}}
+        destinations = {"replica": self.login("copy"), "lake": lake}
+        for self.server, tables in zip(servers, (["orders"], ["orders", "customers"]), strict=True):
+            self.write(destinations, tables=tables)
+            self.apply("--yes")
+        self.expect("customers", "1|Ada|CARD-1")
+        for self.server in servers:
+            wait_until("the audit has a result", lambda: "matched" in self.server.run(["status"]).stdout, every=1)
+            self.export_has_empty_plan()
+        self.sql("UPDATE orders SET id = 2", "copy")
+        self.assertRegex(self.highwater("pipeline", "repair", "--yes"), r"(?s)remove 1 row.*lake: equal")
+        self.assertEqual(self.rows("orders"), "1|old order")
+        self.server = servers[0]
+        self.highwater("pipeline", "delete", "--yes")
+        self.assertEqual(self.traces(), [])
