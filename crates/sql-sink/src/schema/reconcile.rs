@@ -194,7 +194,8 @@ async fn apply_step(
             }
         }
     };
-    if created != managed.created || step == Step::Loosen && !changes.is_empty() {
+    // The sink relaxes only a table with a stored record, and a new column type leaves that unchanged.
+    if created != managed.created || !changes.is_empty() {
         runner.store().set_created(&managed.name, &created).await?;
     }
     managed.created = created.clone();
