@@ -40,7 +40,7 @@ open_enum! {
 pub struct TableRepair {
     /// The table's name in the source.
     pub table: String,
-    /// What is read.
+    /// The extent of the read.
     pub method: RepairMethod,
     /// Whether rows that only the target has are removed.
     pub removes: bool,

@@ -28,7 +28,7 @@ use super::{Routes, overview};
 const MAX_DRAFTS: usize = 32;
 const DRAFT_LIFETIME: Duration = Duration::from_mins(30);
 
-/// What a page has shown, so that its form means exactly that.
+/// The content that a page has shown, to which its form refers.
 #[derive(Clone)]
 enum Draft {
     Tables(Arc<SelectableTables>),
