@@ -98,7 +98,7 @@ pub use record::{
 pub use sink::operations::{Attempt, Replay, Resender, RuleSettings, WorkerOptions};
 pub use sink::{
     Begin, LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
-    SinkRecord, SinkTask,
+    SinkRecord, SinkTask, SourceBarrier,
 };
 pub use source::{
     ExactlyOnce, LoggedRecord, OffsetChange, OffsetDecision, OwnRecord, RecordForm, Retention,

@@ -147,6 +147,12 @@ pub trait SinkConnector: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the warnings about a valid configuration, for its validation, the status and the
+    /// doctor. They must not quote secrets. The default has none.
+    fn warnings(&self, _config: &Config) -> Vec<crate::Finding> {
+        Vec::new()
+    }
+
     /// Returns the sink's settings that cannot work with the worker's. The default finds none.
     fn conflicts(&self, _config: &Config, _worker: WorkerOptions) -> Vec<Problem> {
         Vec::new()
@@ -221,6 +227,18 @@ pub trait SinkConnector: Send + Sync {
     /// # Errors
     /// If the settings contradict each other.
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError>;
+}
+
+/// The result of [`SinkContext::source_barrier`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct SourceBarrier {
+    /// The records before this offset have the whole effect of every earlier schema change.
+    pub offset: i64,
+    /// The tables that have changed, and that the source does not read again by itself.
+    pub stale_tables: Vec<String>,
+    /// Whether the source delivers existing rows, in snapshots that replace all earlier ones.
+    pub replaces_rows: bool,
 }
 
 /// The worker's services for a sink task. They may be called at any time and from any thread.
@@ -305,6 +323,24 @@ pub trait SinkContext: Send + Sync {
         _topic: &str,
     ) -> Result<Option<Definitions>, ConnectorError> {
         Ok(None)
+    }
+
+    /// Has the source connector that writes `topic` check its tables, and waits until it has written
+    /// the snapshots that they need. Returns `None` if the worker has no such connector.
+    ///
+    /// # Errors
+    /// If that connector is not running.
+    async fn source_barrier(&self, _topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
+        Ok(None)
+    }
+
+    /// Asks the source connector that writes `topic` to read a table again, for this sink only. The
+    /// request is ignored unless [`SourceBarrier::replaces_rows`] holds and the table is idle.
+    ///
+    /// # Errors
+    /// If the log is unreachable.
+    async fn request_repair(&self, _topic: &str, _table: &str) -> Result<(), ConnectorError> {
+        Ok(())
     }
 
     /// Returns the timestamp of the partition's first record whose timestamp is `from` or later.

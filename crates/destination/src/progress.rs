@@ -23,6 +23,8 @@ pub(crate) enum Phase {
 pub(crate) struct Progress {
     /// The offsets that the target has confirmed.
     pub(crate) committed: SinkOffsets,
+    /// Whether commits leave a table behind, and therefore confirm nothing.
+    pub(crate) is_partial: bool,
     pub(crate) transactions: u64,
     /// A counter of the work that was done for records that are not committed yet.
     pub(crate) steps: u64,
@@ -48,6 +50,7 @@ impl Progress {
 
     pub(crate) fn activity(&self, queued: u64) -> String {
         let phase = match self.phase_after(queued) {
+            Phase::Idle if self.is_partial => "A table is stopped, and the others continue",
             Phase::Idle => "The target has all records that were read",
             Phase::Writing => "Writing to the target",
             Phase::Maintaining => "Checking and compacting the tables",
@@ -107,6 +110,12 @@ impl Reporter {
     /// Returns the source's names of the tables that have a copy, but have left the selection.
     pub fn departed_tables(&self) -> Arc<BTreeSet<String>> {
         Arc::clone(&self.progress.borrow().departed)
+    }
+
+    /// Declares that this destination's further commits omit a table. They then confirm no offset,
+    /// so the log keeps the records from which that table catches up.
+    pub fn stop_confirming(&self) {
+        self.progress.send_modify(|progress| progress.is_partial = true);
     }
 
     /// Shows that the current call is checking or compacting tables.

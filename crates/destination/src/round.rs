@@ -34,7 +34,10 @@ impl Round {
     ) -> Self {
         let stored =
             checkpoints.iter().filter_map(|(at, applied)| Some((at.clone(), applied.next_offset?)));
-        reporter.progress.send_modify(|progress| progress.committed = stored.collect());
+        reporter.progress.send_modify(|progress| {
+            progress.committed = stored.collect();
+            progress.is_partial = false;
+        });
         let schedule = Schedule::new(policy, Instant::now());
         Self {
             checkpoints,
@@ -99,7 +102,9 @@ impl Round {
         self.reporter.progress.send_modify(|progress| {
             omissions.for_each(|omission| omission.store_in(&mut progress.omissions));
             progress.transactions += 1;
-            progress.committed.extend(stored);
+            if !progress.is_partial {
+                progress.committed.extend(stored);
+            }
         });
         Ok(())
     }

@@ -30,6 +30,11 @@ pub trait Subject {
     /// Returns the committed values of `note` in the copy of `t` or `bag`, in any order. A missing
     /// table has none.
     fn notes(&mut self, table: &str) -> impl Future<Output = Vec<String>>;
+
+    /// Returns true if a table keeps its previous rows, and only those, until a snapshot has ended.
+    fn hides_snapshots(&self) -> bool {
+        false
+    }
 }
 
 /// Runs every scenario once.

@@ -91,11 +91,15 @@ async fn row_changes(worker: &mut Worker<'_, impl Subject>) {
 async fn snapshot(worker: &mut Worker<'_, impl Subject>) {
     worker.trail.change("c", &Null, &row(1, "old"), More);
     worker.trail.change("c", &Null, &row(2, "gone"), Commit);
+    worker.settle().await;
     worker.trail.snapshot("snapshot_begin", &Null);
     worker.trail.snapshot("r", &row(1, "read"));
     worker.trail.change("c", &Null, &row(3, "streamed"), Commit);
     worker.settle().await;
-    worker.has("t", &["gone", "read", "streamed"]).await;
+    match worker.subject.hides_snapshots() {
+        true => worker.has("t", &["gone", "old"]).await,
+        false => worker.has("t", &["gone", "read", "streamed"]).await,
+    }
     worker.stop().await;
     worker.trail.snapshot("snapshot_end", &Null);
     worker.settle().await;

@@ -82,7 +82,7 @@ pub(super) struct Worker<'a, S> {
     pub(super) running: Option<Running>,
     /// The scenario and its crash point, for the message of a failure.
     pub(super) label: String,
-    subject: &'a mut S,
+    pub(super) subject: &'a mut S,
     countdown: Arc<Countdown>,
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, ConnectorError, Receipt, SideTopics, SinkContext, SinkRecord, TableDescription,
-    TopicPartition,
+    Attempt, ConnectorError, Receipt, SideTopics, SinkContext, SinkRecord, SourceBarrier,
+    TableDescription, TopicPartition,
 };
 use parking_lot::Mutex;
 
@@ -26,6 +26,14 @@ impl SinkContext for NarrowedContext {
         let mut selector = self.selector.lock();
         selector.update(&all);
         Ok(all.iter().filter_map(|table| selector.narrowed(&table.key())).collect())
+    }
+
+    async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>> {
+        self.inner.source_barrier(topic).await
+    }
+
+    async fn request_repair(&self, topic: &str, table: &str) -> Result<()> {
+        self.inner.request_repair(topic, table).await
     }
 
     async fn source_definitions(&self, topic: &str) -> Result<Option<Definitions>> {

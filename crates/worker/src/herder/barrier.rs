@@ -1,6 +1,8 @@
 //! Handles barrier requests. A barrier request waits until a source connector has written every
 //! change that its database committed before the request.
 
+mod for_sinks;
+
 use std::time::Duration;
 
 use highwater_connector::text::shell_word;
@@ -19,6 +21,8 @@ const WAIT: Duration = Duration::from_secs(5);
 /// Interval at which a request that waits for a source to catch up checks whether the connector was
 /// paused, stopped or has failed.
 const STATE_INTERVAL: Duration = Duration::from_millis(200);
+
+const UNSUPPORTED: &str = "BARRIER_UNSUPPORTED";
 
 /// The name and end offset of a source's change topic, taken after the source has caught up with a
 /// barrier request.
@@ -137,11 +141,7 @@ fn unsupported(name: &str) -> Refusal {
         "connector {name} has no barriers; only a PostgreSQL, MySQL or SQL Server source with one \
          database or server has them"
     );
-    rejected(
-        "BARRIER_UNSUPPORTED",
-        what,
-        "watch the connector's lag with highwater status".to_owned(),
-    )
+    rejected(UNSUPPORTED, what, "watch the connector's lag with highwater status".to_owned())
 }
 
 fn rejected(code: &'static str, what: String, remedy: String) -> Refusal {

@@ -8,8 +8,8 @@ use highwater_connector::definitions::Definitions;
 use highwater_connector::{
     Attempt, Begin, Config, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt,
     SideTopics, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord, SinkTask,
-    SourceItem, SourceTask, StaleTable, Start, TableDescription, TaskStore, TopicPartition,
-    ValueFormat,
+    SourceBarrier, SourceItem, SourceTask, StaleTable, Start, TableDescription, TaskStore,
+    TopicPartition, ValueFormat,
 };
 
 use super::redact::Redactor;
@@ -217,6 +217,14 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
 
     async fn topic_id(&self, topic: &str) -> Result<Option<String>, ConnectorError> {
         self.inner.topic_id(topic).await
+    }
+
+    async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
+        self.inner.source_barrier(topic).await
+    }
+
+    async fn request_repair(&self, topic: &str, table: &str) -> Result<(), ConnectorError> {
+        self.inner.request_repair(topic, table).await
     }
 
     async fn source_definitions(&self, topic: &str) -> Result<Option<Definitions>, ConnectorError> {

@@ -22,4 +22,4 @@ pub(crate) use fencing::Fences;
 pub(crate) use retention_probe::RetentionProbe;
 pub(crate) use runner::{TaskCommand, TaskHandle, failed};
 pub(crate) use schema_topic::table_descriptions;
-pub(crate) use shared::{ReaderFacts, Shared, SinkBaselines, StreamCheck};
+pub(crate) use shared::{ReaderFacts, Shared, SinkBaselines, SourceRequests, StreamCheck};

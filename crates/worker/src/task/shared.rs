@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::Baselines;
-use highwater_connector::ConnectorError;
 use highwater_connector::definitions::Definitions;
+use highwater_connector::{ConnectorError, SourceBarrier};
 use highwater_kafka::{Journal, OutgoingRecord};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -49,9 +49,19 @@ pub(crate) trait ReaderFacts {
     fn sink_positions(&self, topic: &str) -> BTreeMap<String, i64>;
 }
 
+/// A sink's requests to the source connector that writes its trail.
+#[async_trait]
+pub(crate) trait SourceRequests {
+    /// Waits for a barrier. Returns `None` if no source writes the trail.
+    async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError>;
+
+    /// Requests a read of a whole table for one sink.
+    async fn repair_for(&self, sink: &str, topic: &str, table: &str) -> Result<(), ConnectorError>;
+}
+
 /// The herder's services for a sink: snapshots to start from, and the source's definitions.
 #[async_trait]
-pub(crate) trait SinkBaselines: Baselines + ReaderFacts {
+pub(crate) trait SinkBaselines: Baselines + ReaderFacts + SourceRequests {
     /// Returns true if a database source writes the trail, and is set to deliver existing rows.
     async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError>;
 

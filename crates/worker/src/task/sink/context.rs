@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
     Attempt, Config, ConnectorError, LogRecord, Receipt, SideTopics, SinkContext, SinkOffsets,
-    SinkRecord, TableDescription, TopicPartition,
+    SinkRecord, SourceBarrier, TableDescription, TopicPartition,
 };
 use highwater_kafka::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};
@@ -199,6 +199,21 @@ impl SinkContext for WorkerSinkContext {
     async fn topic_id(&self, topic: &str) -> Result<Option<String>, ConnectorError> {
         let described = self.cluster.admin.describe_topic(topic).await;
         Ok(described.map_err(|error| log_error(&error))?.map(|topic| topic.id.to_string()))
+    }
+
+    async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
+        let Some(herder) = self.herder.get().and_then(Weak::upgrade) else {
+            // The server is stopping, and `None` would mean that the topic has no source.
+            return std::future::pending().await;
+        };
+        herder.source_barrier(topic).await
+    }
+
+    async fn request_repair(&self, topic: &str, table: &str) -> Result<(), ConnectorError> {
+        match self.herder.get().and_then(Weak::upgrade) {
+            Some(herder) => herder.repair_for(&self.connector, topic, table).await,
+            None => Ok(()),
+        }
     }
 
     async fn source_definitions(&self, topic: &str) -> Result<Option<Definitions>, ConnectorError> {
