@@ -60,7 +60,31 @@ impl Progress {
     pub(super) fn advance(&mut self, offset: &mut Offset, dump: &Assembler) {
         self.at = dump.at.clone();
         self.skips_until.take_if(|until| self.at >= *until);
-        offset.location = self.skips_until.is_none().then(|| self.at.clone());
-        offset.file_created = dump.file_created;
+        // Only a file's time of creation tells it from a restored server's file of the same name.
+        if dump.file_created.is_some() {
+            offset.location = self.skips_until.is_none().then(|| self.at.clone());
+            offset.file_created = dump.file_created;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_offset_enters_a_file_only_with_its_time_of_creation() {
+        let (old, new) = (Location::new("log.000001", 900), Location::new("log.000002", 4));
+        let mut offset =
+            Offset { location: Some(old.clone()), file_created: Some(1), ..Offset::default() };
+        let start = Start::File(old.clone(), Some(1));
+        let mut progress = Progress::new(old.clone(), &offset, &start, &ServerLog::default());
+        let mut dump = Assembler::new(std::sync::Arc::new(|_| true));
+        dump.at = new.clone();
+        progress.advance(&mut offset, &dump);
+        assert_eq!((&offset.location, offset.file_created), (&Some(old), Some(1)));
+        dump.file_created = Some(2);
+        progress.advance(&mut offset, &dump);
+        assert_eq!((offset.location, offset.file_created), (Some(new), Some(2)));
     }
 }
