@@ -5,7 +5,7 @@ use crate::engine::output::RecordOutput;
 use crate::engine::{Engine, RecordPosition, Stopped};
 use crate::schema::ddl_words::{Word, words};
 use crate::schema::{DdlClass, LastDdl, LayoutVersion, Layouts, Skipped};
-use crate::{Cursor, Marks, RedoRow, TableLayout, TableName};
+use crate::{Cursor, Marks, RedoRow, Scn, TableLayout, TableName};
 
 impl<O: RecordOutput> Engine<O> {
     /// Follows the hidden columns of `table` through a statement.
@@ -124,6 +124,7 @@ impl<O: RecordOutput> Engine<O> {
             return Ok(());
         }
         let last_ddl = self.last_ddl(layout)?;
+        self.warn_of_unseen_columns(layout, last_ddl);
         for sighting in self.layouts.doubt_sightings(layout, skipped, last_ddl) {
             self.store_sighting(&sighting, position);
         }
@@ -138,6 +139,33 @@ impl<O: RecordOutput> Engine<O> {
             self.describe(&version, position);
         }
         Ok(())
+    }
+
+    /// Names the columns that were added in skipped redo, where they may have had a name that a rule
+    /// hides. Nothing can show such a name.
+    fn warn_of_unseen_columns(&mut self, layout: &TableLayout, last_ddl: LastDdl) {
+        let (table, layouts) = (&layout.name, &self.layouts);
+        let known = layouts.known_columns(table);
+        let is_missed = match layouts.current(table) {
+            Some(current) => layouts.skipped.may_hide(last_ddl, current.from),
+            // A first start has no versions at all, and has skipped nothing.
+            None => layouts.skipped.may_hide(last_ddl, Scn::default()) && self.has_lost_redo(),
+        };
+        let names = layout.columns.iter().map(|column| &column.name);
+        let unseen =
+            names.filter(|name| !known.contains(name) && !layouts.is_excluded(table, name));
+        let unseen = unseen.map(String::as_str).collect::<Vec<_>>().join(", ");
+        if is_missed && !unseen.is_empty() {
+            self.warn_until_restart(format!(
+                "{table} has new column names ({unseen}), and redo was skipped; if one of these \
+                 columns was created under an excluded or masked name, add its present name to that rule"
+            ));
+        }
+    }
+
+    fn has_lost_redo(&self) -> bool {
+        matches!(self.layouts.skipped, Skipped::From(_))
+            || self.progress.position().base.is_starting_over
     }
 
     /// Returns true if a table must wait because the dictionary's key is withheld. The decision is

@@ -104,6 +104,19 @@ fn an_offset_reset_reveals_no_column_of_a_table_that_waits() {
 }
 
 #[test]
+fn a_column_that_was_added_in_skipped_redo_is_reported() {
+    let script = database(false);
+    let mut capture = hiding(&script);
+    assert!(!capture.warnings().contains("new column names"), "{}", capture.warnings());
+    stop(&script, &mut capture, 2);
+    script.define("A", &Ddl::AddColumn { column: "R".to_owned(), default: None });
+    script.settle();
+    capture.reset();
+    capture.catch_up().unwrap();
+    assert!(capture.warnings().contains("A has new column names (R)"), "{}", capture.warnings());
+}
+
+#[test]
 fn a_waiting_table_keeps_a_skipped_rename_hidden_under_its_next_name() {
     let script = database(false);
     let mut capture = hiding(&script);
