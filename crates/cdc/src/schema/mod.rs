@@ -29,4 +29,13 @@ pub const FOLLOW_IDS_KEY: &str = "consumers.follow.ids";
 /// The error code that tells consumers that some of a table's changes were skipped, and that a new
 /// snapshot replaces them. It appears in a gap record.
 pub const CHANGES_REPLACED: &str = "CHANGES_REPLACED";
+
+/// The name of the setting that declares that some consumer needs every change, including those of
+/// rows that the first snapshot has yet to read.
+pub const NEED_EVENTS_KEY: &str = "consumers.need.events";
+
+/// The name of the header on the end mark of a first snapshot whose rows may contain changes that
+/// were not delivered as such.
+pub const MERGED_HEADER: &str = "hw.merged";
+
 pub(crate) use difference::exposed_columns;

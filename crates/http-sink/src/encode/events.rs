@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use highwater_cdc::baseline::is_baseline;
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::schema::MERGED_HEADER;
 use highwater_connector::{Generation, LogRecord};
 
 use super::{MAX_WARNINGS, row};
@@ -46,6 +47,12 @@ impl MissedChanges {
             self.warn(format!(
                 "the source of topic {topic} was moved to another position, so the receiver may \
                  have missed changes, or may get some again"
+            ));
+        }
+        // The rules judge the mark as an insert, but it stands for any operation.
+        if record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
+            self.warn(format!(
+                "the receiver may have missed changes of {table} from the time of its first snapshot"
             ));
         }
         match change.operation {

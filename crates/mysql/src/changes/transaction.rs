@@ -124,9 +124,12 @@ impl Delivery<'_> {
             }
             let first = self.cx.output.records.len();
             self.row(&mapped, layout, change, event, row)?;
+            let is_delivered =
+                logged.map(|image| image.is_some()) == change.map(|image| image.is_some());
+            if !is_delivered {
+                self.note_merged(&mapped.name);
+            }
             if !mapped.cascades.is_empty() {
-                let is_delivered =
-                    logged.map(|image| image.is_some()) == change.map(|image| image.is_some());
                 if !rows.checks_foreign_keys || !is_delivered {
                     let header = (NO_CASCADE_HEADER, "1".into());
                     let records = self.cx.output.records[first..].iter_mut();
@@ -148,6 +151,14 @@ impl Delivery<'_> {
             row += 1;
         }
         Ok(())
+    }
+
+    /// Records once that the table's first snapshot takes the place of a change.
+    fn note_merged(&mut self, name: &TableName) {
+        let is_new = self.cx.jobs.job(name).is_some_and(|job| !job.cursor.has_merged);
+        if is_new && !self.cx.shared().is_per_table {
+            self.cx.jobs.change_job(name, |job| job.cursor.has_merged = true);
+        }
     }
 
     /// Executes the signal, such as a snapshot request, that a row of the signal table contains.

@@ -243,6 +243,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// again if the trail's only readers are SQL sinks with schema.evolution=follow. A Kafka client
         /// without a consumer group is not seen, and gets a gap record.
         "consumers.apply.defaults": Boolean, Some("false"), Low;
+        /// Whether a trail also gets the changes of rows that the first snapshot has yet to read.
+        /// Otherwise the snapshot's rows contain them. Set it before the first start.
+        "consumers.need.events": Boolean, Some("false"), Low;
         /// Whether source.query holds the statement of each change. Needs binlog_rows_query_log_events or
         /// binlog_annotate_row_events, and cannot be combined with rules for columns.
         "include.query": Boolean, Some("false"), Low;

@@ -32,6 +32,8 @@ pub struct Settings {
     pub(crate) recovers: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
     pub(crate) follows_loss: bool,
+    /// Whether changes are delivered before the first snapshot has reached their rows.
+    pub(crate) needs_events: bool,
     pub(crate) expects_gtid_gaps: bool,
     pub(crate) is_bigint_precise: bool,
     pub(crate) has_schema_changes: bool,
@@ -69,6 +71,7 @@ impl Settings {
                 .clamp(1, 32),
             recovers: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
+            needs_events: config.flag(highwater_cdc::schema::NEED_EVENTS_KEY),
             expects_gtid_gaps: config.flag("gtid.gaps.expected"),
             is_bigint_precise: config.text("bigint.unsigned.handling.mode") == "precise",
             has_schema_changes: config.flag("include.schema.changes"),

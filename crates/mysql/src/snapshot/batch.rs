@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use highwater_cdc::repair::Repair;
-use highwater_cdc::schema::CHANGES_REPLACED;
+use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
 use highwater_cdc::source::{
     Cleanup, Ending, NoRow, SourceRow, Stamp, TableRead, after_last_row, before_first_row,
 };
@@ -105,6 +105,9 @@ impl Batch {
         let cleanup = after_last_row(cx.shared(), self.read);
         if is_last {
             self.clean_up(cx, cleanup)?;
+            if let Some(end) = cx.output.records.last_mut().filter(|_| self.job.cursor.has_merged) {
+                end.headers.push((MERGED_HEADER, "1".into()));
+            }
         }
         let Self { table: Table { name, .. }, mut job, position, read, .. } = self;
         (job.cursor.intent, job.cursor.is_read) = (None, is_last);

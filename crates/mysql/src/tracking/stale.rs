@@ -95,14 +95,18 @@ pub(crate) fn has_doubts(cx: &Context) -> bool {
 /// consumers may have rows under this name.
 pub(super) fn queue_first(cx: &mut Context, name: &TableName, is_repeat: bool) {
     if cx.shared().snapshot.reads_data() {
+        let is_returning = is_repeat || cx.settings.follows_loss && cx.offset.is_first;
+        // The snapshot's marks must void the rows of earlier changes. A returning table has a gap anyway.
+        let has_marks = !cx.shared().is_per_table && !cx.shared().skipped.delete;
+        let delivers_all = cx.settings.needs_events && has_marks && !is_returning;
         let job = Job {
             is_first: true,
             reason: Some("the first snapshot".to_owned()),
             condition: cx.settings.snapshot_condition(name),
             cursor: Cursor {
                 is_repeat,
-                is_returning: is_repeat || cx.settings.follows_loss && cx.offset.is_first,
-                reach: Reach::Nothing,
+                is_returning,
+                reach: if delivers_all { Reach::All } else { Reach::Nothing },
                 ..Cursor::default()
             },
             ..Job::default()

@@ -94,6 +94,9 @@ pub struct Cursor {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) frontier_bytes: Vec<String>,
     pub(crate) reach: Reach,
+    /// Whether a change was left to the snapshot, because its row was outside `reach`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_merged: bool,
     pub(crate) intent: Option<Intent>,
     /// Whether the snapshot has delivered all rows. Only the tombstones for deleted keys may remain
     /// to be written.
@@ -109,10 +112,11 @@ impl source::Cursor for Cursor {
 /// Resets a snapshot job so that it reads the table from the beginning. If the job had already
 /// started, all binlog changes to the table are delivered from now on.
 pub(crate) fn restart(job: &mut Job) {
-    let Cursor { is_repeat, is_returning, .. } = job.cursor;
+    let Cursor { is_repeat, is_returning, has_merged, .. } = job.cursor;
     let reach = if job.cursor.reach == Reach::Nothing { Reach::Nothing } else { Reach::All };
     let is_repeat = is_repeat || reach == Reach::All;
-    (job.rows, job.cursor) = (0, Cursor { is_repeat, is_returning, reach, ..Cursor::default() });
+    job.rows = 0;
+    job.cursor = Cursor { is_repeat, is_returning, reach, has_merged, ..Cursor::default() };
 }
 
 /// Summarizes a snapshot job: whether it is filtered, whether it repeats an earlier snapshot, and

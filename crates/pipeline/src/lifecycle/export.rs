@@ -4,7 +4,7 @@
 //! express exactly goes into `settings`.
 
 use highwater_cdc::defaults;
-use highwater_cdc::schema::FOLLOW_IDS_KEY;
+use highwater_cdc::schema::{FOLLOW_IDS_KEY, NEED_EVENTS_KEY};
 use highwater_connector::{UrlForm, mask_url_passwords, patterns};
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::Endpoint;
@@ -110,7 +110,7 @@ fn with_url(
         own == Some(value)
             || key == highwater_cdc::direct::SINK_KEY && !value.is_empty()
             || key == FOLLOW_IDS_KEY
-            || key == defaults::KEY && value == "true"
+            || (key == defaults::KEY || key == NEED_EVENTS_KEY) && value == "true"
     };
     rest.retain(|key, value| !is_implied(key, value));
     spec.source.settings = settings_only(rest).settings;

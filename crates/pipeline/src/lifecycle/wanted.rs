@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use highwater_api::build;
 use highwater_cdc::direct::SINK_KEY;
+use highwater_cdc::schema::NEED_EVENTS_KEY;
 use highwater_connector::RECOVERY_POLICY;
 use highwater_control::connector::PASSWORD;
 use highwater_control::endpoint::TARGET_PASSWORD;
@@ -117,6 +118,11 @@ impl<'a> Wanted<'a> {
         if destinations.iter().all(|it| it.kind == Kind::Copy) {
             let sink_keys = destinations.iter().flat_map(|it| it.part.keys.keys());
             source.defaults.extend(direct::read_order(endpoint.map(|it| it.engine), sink_keys));
+        }
+        // The other sources deliver every change during a snapshot anyway.
+        let mut modes = destinations.iter().filter_map(|it| it.part.keys.get(WEBHOOK_MODE));
+        if endpoint.is_some() && modes.any(|mode| mode == "events") {
+            source.defaults.insert(NEED_EVENTS_KEY.to_owned(), "true".to_owned());
         }
         if let [only] = &destinations[..]
             && only.kind == Kind::Copy

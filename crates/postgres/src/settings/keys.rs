@@ -176,6 +176,9 @@ fn running_keys() -> Vec<ConfigKey> {
         /// again if the trail's only readers are SQL sinks with schema.evolution=follow. A Kafka client
         /// without a consumer group is not seen, and gets a gap record.
         "consumers.apply.defaults": Boolean, Some("false"), Low;
+        /// Whether a trail gets every change although the first snapshot is interrupted. Its unfinished
+        /// tables then start again as incremental snapshots. Otherwise their rows contain the changes.
+        "consumers.need.events": Boolean, Some("false"), Low;
         /// Bytes of WAL retained by the slot at which the status shows a warning. The status always
         /// warns from half of max_slot_wal_keep_size.
         "slot.wal.warn.bytes": Int { min: 1, max: i64::MAX }, Some("1073741824"), Low;

@@ -120,6 +120,8 @@ pub(crate) struct Settings {
     pub(crate) fingerprint: String,
     /// Whether a gap record precedes the snapshots after a start over.
     pub(crate) reports_gaps: bool,
+    /// Whether an interrupted first snapshot must not replace any change.
+    pub(crate) needs_events: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
     pub(crate) follows_loss: bool,
     pub(crate) adopt: Adopt,
@@ -187,6 +189,7 @@ impl Settings {
             fingerprint: fingerprint(config),
             fetch_size: size(config, "snapshot.fetch.size"),
             reports_gaps: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
+            needs_events: config.flag(highwater_cdc::schema::NEED_EVENTS_KEY),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
             adopt: match config.text("slot.adopt") {
                 "stream" => Adopt::Stream,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{TableRead, after_last_row, before_first_row};
 use highwater_connector::{ConnectorError, Fact, SourceItem, TaskStore};
 use tokio::sync::{mpsc, oneshot};
@@ -60,6 +61,8 @@ pub(crate) struct Exported {
     /// Whether this snapshot continues an interrupted run. If so, the log may already have snapshot
     /// rows that were written after the stored offset.
     pub(crate) is_resumed: bool,
+    /// Whether its rows may contain changes that were captured, and that the stream will skip.
+    pub(crate) merges_changes: bool,
     /// Whether changes were lost because the previous replication slot could not be resumed and was
     /// replaced.
     pub(crate) has_lost_changes: bool,
@@ -75,6 +78,7 @@ pub(crate) struct FirstReader {
     stamp: Stamp,
     point: Lsn,
     is_resumed: bool,
+    merges_changes: bool,
     has_lost_changes: bool,
     pieces: Pieces,
     _planner: Background<()>,
@@ -152,7 +156,7 @@ fn plan(tracker: &mut Tracker, inventory: &Inventory) -> Vec<(Target, Option<Key
                     .get(&oid)
                     .is_some_and(|it| old.can_resume_on(&TableState::of(inventory, it)))
         };
-        after.take_if(|_| !tracker.tables().all(is_unchanged));
+        after.take_if(|_| tracker.keeps_all_changes() || !tracker.tables().all(is_unchanged));
         if after.is_none() && tracker.restart_first(&name) == Restart::AsJob {
             continue;
         }
@@ -211,6 +215,7 @@ impl FirstReader {
             stamp,
             point: exported.point,
             is_resumed: exported.is_resumed,
+            merges_changes: exported.merges_changes,
             has_lost_changes: exported.has_lost_changes,
             pieces,
             _planner: planner,
@@ -470,6 +475,10 @@ impl FirstReader {
         if is_last {
             let cleanup = after_last_row(&delivery.output.settings, FIRST_READ);
             delivery.clean_up(&current.table, cleanup, &self.stamp, items)?;
+            if let Some(SourceItem::Record(end)) = items.last_mut().filter(|_| self.merges_changes)
+            {
+                end.headers.push((MERGED_HEADER, "1".into()));
+            }
             delivery.output.shared.delivered.clear();
             self.end_table(&current.table.name, current.rows, delivery);
         }

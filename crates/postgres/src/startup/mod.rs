@@ -387,6 +387,7 @@ impl Starter<'_> {
         let opening = Opening { session, protocol, running: catalog.running_xids().await? };
         let mut reader = None;
         if let Some((name, point)) = self.export.filter(|_| is_read) {
+            let was_interrupted = is_resumed && tracker.offset.state == State::Snapshot;
             if tracker.offset.state == State::Streaming {
                 tracker.offset.state = State::Snapshot;
             }
@@ -396,6 +397,7 @@ impl Starter<'_> {
                 point,
                 time_us,
                 is_resumed,
+                merges_changes: was_interrupted && !settings.is_per_table,
                 has_lost_changes: self.has_lost_changes,
             };
             reader =

@@ -1,0 +1,75 @@
+"""An event webhook gets the changes of rows that the first snapshot has yet to read, or reports them."""
+
+# suite: full
+
+from testing.e2e.pipelines.shop import PASSWORD, ShopTest
+from testing.support.mysql import Database
+from testing.support.waiting import wait_until
+
+ROWS = 30000
+TABLES = f"""
+    CREATE TABLE big (id int PRIMARY KEY, note varchar(20));
+    CREATE TABLE later (id int PRIMARY KEY, note varchar(20));
+    CREATE TABLE unkeyed (id int, note varchar(20));
+    INSERT INTO big VALUES {", ".join(f"({number}, 'old')" for number in range(ROWS))};
+    INSERT INTO later VALUES (1, 'old'), (2, 'old');
+    INSERT INTO unkeyed VALUES (1, 'old'), (2, 'old')"""
+CHANGES = f"""
+    INSERT INTO big VALUES ({ROWS}, 'new');
+    UPDATE later SET note = 'new' WHERE id = 1;
+    DELETE FROM later WHERE id = 2;
+    UPDATE unkeyed SET note = 'new' WHERE id = 1;
+    DELETE FROM unkeyed WHERE id = 2;
+    INSERT INTO unkeyed VALUES (3, 'new')"""
+
+
+class FromPostgres(ShopTest):
+    # Small steps keep the source in the first table when its first rows arrive.
+    step = "snapshot.fetch.size"
+
+    def create(self):
+        self.source, self.change = self.url("shop"), self.sql
+        self.sql(f"{TABLES}; ALTER TABLE unkeyed REPLICA IDENTITY FULL")
+
+    def interrupt(self, settings):
+        self.create()
+        self.serve()
+        destinations = {"sink": self.login("copy"), "hook": {"url": self.receiver.origin, "mode": "events"}}
+        self.write(destinations, url=self.source, settings={self.step: "20"} | settings)
+        self.apply()
+        wait_until("rows have arrived", lambda: self.rows("big"), 120, 0.05)
+        self.server.kill()
+        self.change(CHANGES)
+        self.serve()
+        self.assertIn("sink: equal", self.highwater("pipeline", "verify"))
+
+    def test_every_change_arrives(self):
+        self.interrupt({})
+
+        def operations():
+            return "".join(record["value"]["op"] for record in self.receiver.accepted())
+
+        wait_until("the changes arrive", lambda: operations() == "cududc", 60, 0.2, self.sent)
+        self.assertNotIn("first snapshot", self.server.run(["status"]).stdout)
+        self.assertNotIn("need.events", self.export_has_empty_plan())
+
+    def test_merged_changes_are_reported(self):
+        self.interrupt({"consumers.need.events": "false"})
+
+        def status():
+            return self.server.run(["status"]).stdout
+
+        wait_until("the status warns", lambda: "time of its first snapshot" in status(), 60, 0.5, status)
+
+
+class FromMySql(FromPostgres):
+    step = "incremental.snapshot.chunk.size"
+
+    def create(self):
+        database = Database()
+        self.addCleanup(database.stop)
+        database.start()
+        database.run(f"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app")
+        self.source = f"mysql://app@127.0.0.1:{database.port}/shop"
+        self.change = lambda statements: database.run(statements, "shop")
+        self.change(TABLES)
