@@ -9,7 +9,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use highwater_connector::{Column, ConnectorError, ErrorKind, Retry};
 use highwater_database::standard_literal;
 use tokio::time::timeout;
-use tokio_postgres::{CopyOutStream, Row};
+use tokio_postgres::{CopyOutStream, Row, Statement};
 
 use super::server::QueryPoint;
 use super::{BASE_TYPE, Catalog, HIDES_ROWS, KEYS};
@@ -235,14 +235,14 @@ impl Catalog {
         self.end().await
     }
 
-    /// Starts a `COPY` of the rows that meet `condition`. The rows are sorted by key if the table
+    /// Prepares a `COPY` of the rows that meet `condition`. The rows are sorted by key if the table
     /// has a sortable key.
-    pub(crate) async fn copy(
+    pub(crate) async fn prepare_copy(
         &self,
         table: &Target,
         layout: &Layout,
         condition: &str,
-    ) -> Result<CopyRows, ConnectorError> {
+    ) -> Result<Statement, ConnectorError> {
         let join = |names: &mut dyn Iterator<Item = &str>| {
             names.map(quoted).collect::<Vec<_>>().join(", ")
         };
@@ -255,7 +255,7 @@ impl Catalog {
             table.filtered(condition),
             order.unwrap_or_default()
         );
-        self.copy_out(table, &sql).await
+        self.answer(&table.doing(), self.client.prepare(&sql)).await
     }
 
     /// Starts a `COPY` of some columns of the rows that meet `condition`, in any order.
@@ -268,13 +268,18 @@ impl Catalog {
     ) -> Result<CopyRows, ConnectorError> {
         let columns = columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ");
         let (rows, format) = (table.filtered(condition), if is_binary { "binary" } else { "text" });
-        self.copy_out(table, &format!("COPY (SELECT {columns} {rows}) TO STDOUT (FORMAT {format})"))
-            .await
+        let sql = format!("COPY (SELECT {columns} {rows}) TO STDOUT (FORMAT {format})");
+        self.copy(table, self.answer(&table.doing(), self.client.prepare(&sql)).await?).await
     }
 
-    async fn copy_out(&self, table: &Target, sql: &str) -> Result<CopyRows, ConnectorError> {
+    /// Starts a prepared `COPY`.
+    pub(crate) async fn copy(
+        &self,
+        table: &Target,
+        statement: Statement,
+    ) -> Result<CopyRows, ConnectorError> {
         let doing = table.doing();
-        let stream = Box::pin(self.answer(&doing, self.client.copy_out(sql)).await?);
+        let stream = Box::pin(self.answer(&doing, self.client.copy_out(&statement)).await?);
         Ok(CopyRows { stream, doing })
     }
 

@@ -113,7 +113,8 @@ pub(super) async fn read(
         (Rows::Probe | Rows::All, _) => condition = format!("false AND {condition}"),
     }
     let (mut rows, mut bytes) = (Vec::new(), 0);
-    let mut copy = catalog.copy(source, &layout, &condition).await?;
+    let statement = catalog.prepare_copy(source, &layout, &condition).await?;
+    let mut copy = catalog.copy(source, statement).await?;
     while let Some(line) = catalog.next_row(&mut copy).await? {
         if bytes >= CHUNK_BYTES && matches!(query.rows, Rows::After(..)) {
             end = End::Full;

@@ -564,9 +564,12 @@ fn start_copy(
     let (sender, rows) = mpsc::channel(4);
     let work = Background::spawn(async move {
         let Chunk { query, layout, catalog: Some(catalog), .. } = chunk else { return };
-        let copied =
-            readers::copy(&catalog, &query.source, &layout, &query.condition(), &sender).await;
-        let _ = sender.send(copied.map(|()| None)).await;
+        let copy = async {
+            let statement =
+                catalog.prepare_copy(&query.source, &layout, &query.condition()).await?;
+            readers::copy(&catalog, &query.source, statement, &sender).await
+        };
+        let _ = sender.send(copy.await.map(|()| None)).await;
     });
     Step::Copying(Box::new(version), rows, work)
 }

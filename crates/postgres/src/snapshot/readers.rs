@@ -12,6 +12,7 @@ use highwater_cdc::SnapshotMark;
 use highwater_connector::ConnectorError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
+use tokio_postgres::Statement;
 
 use super::direct::{self, Candidate};
 use super::{Background, pages};
@@ -100,11 +101,15 @@ pub(super) async fn open(
     exported: &str,
 ) -> Result<String, ConnectorError> {
     catalog.open_exported(target, exported).await?;
-    let Some(condition) = settings.snapshot_condition(&target.name, &target.ancestors) else {
-        return Ok("true".to_owned());
-    };
-    catalog.use_search_path(target).await?;
-    Ok(format!("({condition})"))
+    if settings.snapshot_condition(&target.name, &target.ancestors).is_some() {
+        catalog.use_search_path(target).await?;
+    }
+    Ok(selection(settings, target))
+}
+
+fn selection(settings: &Settings, target: &Target) -> String {
+    let condition = settings.snapshot_condition(&target.name, &target.ancestors);
+    condition.map_or_else(|| "true".to_owned(), |condition| format!("({condition})"))
 }
 
 impl Planner {
@@ -292,9 +297,15 @@ impl Planner {
                     Some(catalog) => catalog,
                     None => Catalog::connect(&settings.login).await?,
                 };
-                let condition =
-                    open(&settings, &catalog, &target, &exported).await? + " AND " + &condition;
-                let rows = copy(&catalog, &target, &layout, &condition, &sender);
+                let condition = selection(&settings, &target) + " AND " + &condition;
+                // Both share a round trip, because the server resolves names only when a `COPY` runs.
+                // The statement goes first, so that a syntax error aborts no transaction.
+                let (statement, opened) = futures_util::future::join(
+                    catalog.prepare_copy(&target, &layout, &condition),
+                    open(&settings, &catalog, &target, &exported),
+                )
+                .await;
+                let rows = copy(&catalog, &target, opened.and(statement)?, &sender);
                 pages::yielding(&settings, &target, rows).await.map(|()| catalog)
             };
             let (end, catalog) =
@@ -312,15 +323,14 @@ impl Planner {
     }
 }
 
-/// Sends the rows that meet `condition` in batches, and ends the transaction.
+/// Sends the rows of a prepared `COPY` in batches, and ends the transaction.
 pub(super) async fn copy(
     catalog: &Catalog,
     target: &Target,
-    layout: &Layout,
-    condition: &str,
+    statement: Statement,
     batches: &mpsc::Sender<Batch>,
 ) -> Result<(), ConnectorError> {
-    let mut rows = catalog.copy(target, layout, condition).await?;
+    let mut rows = catalog.copy(target, statement).await?;
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(row) = catalog.next_row(&mut rows).await? {
         bytes += row.len() + size_of::<Bytes>();
