@@ -49,12 +49,6 @@ impl MissedChanges {
                  have missed changes, or may get some again"
             ));
         }
-        // The rules judge the mark as an insert, but it stands for any operation.
-        if record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
-            self.warn(format!(
-                "the receiver may have missed changes of {table} from the time of its first snapshot"
-            ));
-        }
         match change.operation {
             Operation::Gap if is_selected && is_event(change) => {
                 let code = change.envelope.code.as_deref().unwrap_or("a gap");
@@ -73,6 +67,26 @@ impl MissedChanges {
                 ));
             }
             _ => {}
+        }
+    }
+
+    /// Warns if a first snapshot has taken the place of changes that `selects` may accept.
+    pub(super) fn note_merged(
+        &mut self,
+        (record, change): (&LogRecord, &ChangeEvent<'_>),
+        selects: impl Fn(&ChangeEvent<'_>) -> bool,
+    ) {
+        if !record.headers.iter().any(|(name, _)| name == MERGED_HEADER) {
+            return;
+        }
+        // Like a gap, the record stands for any operation on any row.
+        let mut gap = change.clone();
+        gap.operation = Operation::Gap;
+        if selects(&gap) {
+            let table = change.qualified_table().unwrap_or("a table");
+            self.warn(format!(
+                "the receiver may have missed changes of {table} from the time of its first snapshot"
+            ));
         }
     }
 

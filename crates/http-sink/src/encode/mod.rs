@@ -162,6 +162,7 @@ impl Encoder {
             Some(Mode::Events) => {
                 let is_selected = rules.show(change, aliases);
                 self.missed.note((record, change), is_selected, is_resumed);
+                self.missed.note_merged((record, change), |gap| rules.show(gap, aliases));
                 return (is_selected && events::is_event(change)).into();
             }
             Some(Mode::Copy) => self.selection.select(rules, (record, change), aliases, is_resumed),

@@ -20,7 +20,7 @@ use crate::offset::resume::skip_to;
 use crate::output::Open;
 use crate::schema::Layout;
 use crate::source::Context;
-use crate::tracking::{Captured, Job, Mapped, MappedRows, Reach, Tracker};
+use crate::tracking::{Captured, Job, Mapped, MappedRows, Reach, Tracker, note_merged};
 
 /// The before and the after image of a row.
 pub(super) type Images<'a> = [Option<&'a [Field<'a>]>; 2];
@@ -127,7 +127,7 @@ impl Delivery<'_> {
             let is_delivered =
                 logged.map(|image| image.is_some()) == change.map(|image| image.is_some());
             if !is_delivered {
-                self.note_merged(&mapped.name);
+                note_merged(self.cx, &mapped.name);
             }
             if !mapped.cascades.is_empty() {
                 if !rows.checks_foreign_keys || !is_delivered {
@@ -151,14 +151,6 @@ impl Delivery<'_> {
             row += 1;
         }
         Ok(())
-    }
-
-    /// Records once that the table's first snapshot takes the place of a change.
-    fn note_merged(&mut self, name: &TableName) {
-        let is_new = self.cx.jobs.job(name).is_some_and(|job| !job.cursor.has_merged);
-        if is_new && !self.cx.shared().is_per_table {
-            self.cx.jobs.change_job(name, |job| job.cursor.has_merged = true);
-        }
     }
 
     /// Executes the signal, such as a snapshot request, that a row of the signal table contains.

@@ -105,9 +105,6 @@ impl Batch {
         let cleanup = after_last_row(cx.shared(), self.read);
         if is_last {
             self.clean_up(cx, cleanup)?;
-            if let Some(end) = cx.output.records.last_mut().filter(|_| self.job.cursor.has_merged) {
-                end.headers.push((MERGED_HEADER, "1".into()));
-            }
         }
         let Self { table: Table { name, .. }, mut job, position, read, .. } = self;
         (job.cursor.intent, job.cursor.is_read) = (None, is_last);
@@ -161,7 +158,14 @@ impl Batch {
     ) -> Result<()> {
         let (origin, source) = (self.stamp.origin(mark), SourceBlock::at(&self.location));
         let from = cx.output.records.len();
+        // Without an end mark, the rows carry the header.
+        let is_marked = self.job.cursor.has_merged
+            && (matches!(op, Op::SnapshotEnd(_))
+                || after_last_row(cx.shared(), self.read) != Cleanup::EndMark);
         cx.output.change(&self.table.schema, op, origin, source, |_| Arc::clone(&self.position))?;
+        if let Some(record) = cx.output.records[from..].last_mut().filter(|_| is_marked) {
+            record.headers.push((MERGED_HEADER, "1".into()));
+        }
         self.complete(&mut cx.output.records[from..], is_boundary);
         Ok(())
     }

@@ -173,7 +173,10 @@ impl Step<'_> {
     /// buffer is incomplete, or if the snapshot job changed in the meantime.
     fn close_window(&mut self, job: &Job) -> Option<Window> {
         let MySqlSource { cx, tracker, log, .. } = &mut *self.source;
-        let is_intact = tracker.undisturbed.take().is_some() && cx.jobs.job(self.name) == Some(job);
+        // The window has applied a merged change, so that one does not void the read.
+        let mut stored = cx.jobs.job(self.name).cloned();
+        stored.iter_mut().for_each(|it| it.cursor.has_merged = job.cursor.has_merged);
+        let is_intact = tracker.undisturbed.take().is_some() && stored.as_ref() == Some(job);
         log.window.take().filter(|window| is_intact && !window.is_void)
     }
 

@@ -31,7 +31,7 @@ pub(crate) use describe::{Era, next_point};
 pub(crate) use known::Known;
 pub(crate) use listing::{Captured, Vantage};
 pub(crate) use maps::{Mapped, MappedRows};
-pub(crate) use stale::{end_jobs, has_doubts, queue_again};
+pub(crate) use stale::{end_jobs, has_doubts, note_merged, queue_again};
 pub(crate) use state::{Began, Cursor, Header, Intent, Job, Reach, restart, table_read};
 
 /// Tracks the definitions and ids of the captured tables. This struct holds only the in-memory

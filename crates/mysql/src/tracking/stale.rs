@@ -80,6 +80,14 @@ pub(super) fn is_withheld(cx: &Context, name: &TableName) -> bool {
     cx.jobs.job(name).is_some_and(|job| job.cursor.reach == Reach::Nothing)
 }
 
+/// Records once that the table's first snapshot takes the place of a change.
+pub(crate) fn note_merged(cx: &mut Context, name: &TableName) {
+    let is_new = cx.jobs.job(name).is_some_and(|job| !job.cursor.has_merged);
+    if is_new && !cx.shared().is_per_table {
+        cx.jobs.change_job(name, |job| job.cursor.has_merged = true);
+    }
+}
+
 /// Returns true if a table whose last outcome is `last` still has the stale mark `doubt`.
 fn is_in_doubt(last: Option<&Outcome>, doubt: Option<&String>) -> bool {
     doubt.is_some() && last.and_then(Outcome::stale_reason) == doubt
@@ -96,13 +104,15 @@ pub(crate) fn has_doubts(cx: &Context) -> bool {
 pub(super) fn queue_first(cx: &mut Context, name: &TableName, is_repeat: bool) {
     if cx.shared().snapshot.reads_data() {
         let is_returning = is_repeat || cx.settings.follows_loss && cx.offset.is_first;
+        let condition = cx.settings.snapshot_condition(name);
         // The snapshot's marks must void the rows of earlier changes. A returning table has a gap anyway.
-        let has_marks = !cx.shared().is_per_table && !cx.shared().skipped.delete;
+        let has_marks =
+            condition.is_none() && !cx.shared().is_per_table && !cx.shared().skipped.delete;
         let delivers_all = cx.settings.needs_events && has_marks && !is_returning;
         let job = Job {
             is_first: true,
             reason: Some("the first snapshot".to_owned()),
-            condition: cx.settings.snapshot_condition(name),
+            condition,
             cursor: Cursor {
                 is_repeat,
                 is_returning,
@@ -223,6 +233,7 @@ impl Tracker {
         }
         self.respond(cx, name, stale)?;
         if is_withheld(cx, name) || cx.shared().is_per_table {
+            note_merged(cx, name);
             return Ok(());
         }
         let table = Table::without_columns(cx, name)?;

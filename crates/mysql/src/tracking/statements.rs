@@ -11,7 +11,7 @@ use highwater_connector::TableDescription;
 use super::known::Settled;
 use super::listing::described_table;
 use super::plan::{Consumers, DdlOutcome, Plan, TableChange};
-use super::stale::{Stale, end_jobs, is_withheld, queue_first};
+use super::stale::{Stale, end_jobs, is_withheld, note_merged, queue_first};
 use super::{Cursor, Known, Tracker, restart};
 use crate::binlog::event::Event;
 use crate::binlog::statement::Effect;
@@ -267,6 +267,9 @@ impl Tracker {
                 !shape.followed.hidden.is_empty()
             });
         let is_new = earlier.is_none() && !hides;
+        if is_withheld(cx, name) && change.is_truncated {
+            note_merged(cx, name);
+        }
         if is_withheld(cx, name) && (is_new || change.is_truncated)
             || change.is_truncated && cx.shared().skipped.truncate
         {

@@ -42,6 +42,10 @@ pub(super) fn spec(
         }
         spec.destinations.push(destination);
     }
+    let mut modes = spec.destinations.iter().filter_map(|it| it.mode.as_ref());
+    if spelling.is_some() && modes.any(|mode| mode.value == "events") {
+        spec.source.settings.retain(|key, text| key != NEED_EVENTS_KEY || text.value != "true");
+    }
     spec
 }
 
@@ -110,7 +114,7 @@ fn with_url(
         own == Some(value)
             || key == highwater_cdc::direct::SINK_KEY && !value.is_empty()
             || key == FOLLOW_IDS_KEY
-            || (key == defaults::KEY || key == NEED_EVENTS_KEY) && value == "true"
+            || key == defaults::KEY && value == "true"
     };
     rest.retain(|key, value| !is_implied(key, value));
     spec.source.settings = settings_only(rest).settings;
