@@ -151,6 +151,9 @@ impl Plan {
     }
 
     fn needs_generated(&self, settings: &Settings, inventory: &Inventory) -> bool {
+        if settings.wants_generated && inventory.version >= 180_000 {
+            return true;
+        }
         self.added(inventory).into_iter().any(|table| {
             identity::has_stored_identity(inventory, table)
                 || keys::has_stored_column(settings, inventory, table)

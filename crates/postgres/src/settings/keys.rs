@@ -112,6 +112,9 @@ fn capture_keys() -> Vec<ConfigKey> {
         /// the connector creates the publication. If true, PostgreSQL does not send TRUNCATE of a
         /// single partition.
         "publish.via.partition.root": Boolean, Some("false"), Low;
+        /// Whether records have stored generated columns. Applies from PostgreSQL 18 on, when the
+        /// connector creates the publication.
+        "publish.generated.columns": Boolean, Some("false"), Low;
         /// Name of the replication slot: at most 63 lower-case letters, digits and '_'. Two
         /// connectors cannot share a slot.
         "slot.name": String, Some("debezium"), High;

@@ -98,6 +98,8 @@ pub(crate) struct Settings {
     pub(crate) autocreate: Autocreate,
     /// Whether changes of partitions carry the name of the partitioned table.
     pub(crate) via_root: bool,
+    /// Whether a new publication includes stored generated columns that no key needs.
+    pub(crate) wants_generated: bool,
     /// The filter that selects the captured tables.
     pub(crate) filter: Filter,
     /// The maximum number of rows in one poll of a snapshot.
@@ -171,6 +173,7 @@ impl Settings {
                 _ => Autocreate::Filtered,
             },
             via_root: config.flag("publish.via.partition.root"),
+            wants_generated: config.flag("publish.generated.columns"),
             filter: filter(config)?.with(&source.options),
             snapshot_threads: size(config, "snapshot.max.threads"),
             read_order: match config.text("snapshot.read.order") {
