@@ -542,8 +542,11 @@ impl Stream {
     }
 
     pub(crate) fn facts(&self) -> Vec<Fact> {
-        let Delivery { notices, tracker, .. } = &self.engine.delivery;
+        let Delivery { notices, tracker, omitted_columns, .. } = &self.engine.delivery;
         let mut facts = self.incremental.facts(&self.engine.delivery);
+        if !omitted_columns.is_empty() {
+            facts.push(("generated_columns_omitted", omitted_columns.join(", ")));
+        }
         if notices.iter().any(|notice| notice.snapshot.is_some()) {
             let outdated = notices.iter().filter(|notice| tracker.is_outdated(notice));
             let lines: Vec<_> = outdated.map(|notice| notice.text.as_str()).collect();

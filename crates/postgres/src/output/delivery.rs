@@ -70,6 +70,8 @@ pub(crate) struct Delivery {
     /// Messages about recently changed tables, for the task's status.
     pub(crate) notices: VecDeque<Notice>,
     pub(crate) described: Described,
+    /// The generated columns that no record carries, as of the last catalog check.
+    pub(crate) omitted_columns: Vec<String>,
     /// The WAL position and event index of the end of the connector's change topic (the trail) when
     /// the task started.
     ///
@@ -89,6 +91,7 @@ impl Delivery {
             warnings: Warnings::default(),
             notices: VecDeque::new(),
             described: Described::default(),
+            omitted_columns: Vec::new(),
             trail_end: None,
         }
     }

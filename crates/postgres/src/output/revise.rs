@@ -75,6 +75,17 @@ impl<'a> Revision<'a> {
     }
 }
 
+/// Returns the first generated columns that the publication leaves out.
+fn omitted_columns(inventory: &Inventory) -> Vec<String> {
+    const MAX_NAMED: usize = 50;
+    let names = inventory.outputs().flat_map(|table| {
+        let generated = table.columns.iter().filter(|column| column.is_generated());
+        let omitted = generated.filter(move |column| !inventory.publishes(table, column));
+        omitted.map(move |column| format!("{}.{}", table.name, column.name))
+    });
+    names.take(MAX_NAMED).collect()
+}
+
 impl Delivery {
     /// Updates the stored table schemas to match the catalog data in `revision`.
     ///
@@ -83,6 +94,7 @@ impl Delivery {
     pub(crate) fn revise(&mut self, revision: &mut Revision<'_>) {
         let (inventory, prefix) = (revision.inventory, self.tracker.header().id_prefix.clone());
         self.described.forget(&inventory.visibility);
+        self.omitted_columns = omitted_columns(inventory);
         self.describe_departing(revision);
         let mut due = Vec::new();
         for before in self.output.shared.history.current() {
