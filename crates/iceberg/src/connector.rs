@@ -20,6 +20,8 @@ use crate::sink::{IcebergStore, move_offset};
 pub struct IcebergSink {
     allowed: Allowed,
     cache: PathBuf,
+    /// `None` without a folder of the server's own.
+    index_folder: Option<PathBuf>,
     cluster: Option<ClusterLookup>,
     definition: ConfigDef,
 }
@@ -31,6 +33,7 @@ impl IcebergSink {
             allowed,
             cache: std::env::temp_dir(),
             cluster: None,
+            index_folder: None,
             definition: settings::definition(),
         }
     }
@@ -38,7 +41,7 @@ impl IcebergSink {
     /// Keeps key indexes and unfinished files in `folder` instead of the system's temporary folder.
     #[must_use]
     pub fn with_cache(self, folder: PathBuf) -> Self {
-        Self { cache: folder, ..self }
+        Self { index_folder: Some(folder.join("iceberg-indexes")), cache: folder, ..self }
     }
 
     /// Ties the tables to the server's cluster, so that a connector of the same name elsewhere cannot
@@ -58,6 +61,7 @@ impl IcebergSink {
             ConnectorError::stop("CONFIG_INVALID", ErrorKind::Configuration, what, remedy)
         })?;
         settings.cluster.clone_from(&self.cluster);
+        settings.table_options.index_folder.clone_from(&self.index_folder);
         Ok(settings)
     }
 }

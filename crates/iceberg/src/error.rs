@@ -7,6 +7,11 @@ use highwater_connector::{ConnectorError, DataError, ErrorKind};
 use highwater_net::http::causes;
 use parquet::errors::ParquetError;
 
+pub(crate) const UNAVAILABLE: &str = "ICEBERG_UNAVAILABLE";
+pub(crate) const INVALID: &str = "ICEBERG_TABLE_INVALID";
+pub(crate) const REJECTED: &str = "ICEBERG_REJECTED";
+pub(crate) const ROLLED_BACK: &str = "ICEBERG_ROLLED_BACK";
+
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Debug)]
@@ -119,14 +124,12 @@ impl From<Error> for ConnectorError {
         };
         let error = match error {
             Error::Connector(error) => return *error,
-            Error::Unavailable(what) => Self::again("ICEBERG_UNAVAILABLE", ErrorKind::Sink, what),
-            Error::NotFound(what) | Error::Invalid(what) => stop(
-                "ICEBERG_TABLE_INVALID",
-                what,
-                "restore the file, or undo the change to the table",
-            ),
+            Error::Unavailable(what) => Self::again(UNAVAILABLE, ErrorKind::Sink, what),
+            Error::NotFound(what) | Error::Invalid(what) => {
+                stop(INVALID, what, "restore the file, or undo the change to the table")
+            }
             Error::Rejected(what) => {
-                stop("ICEBERG_REJECTED", what, "correct the credentials, permissions or settings")
+                stop(REJECTED, what, "correct the credentials, permissions or settings")
             }
         };
         error.keeping("all committed rows and checkpoints, and all records in the log")

@@ -9,7 +9,7 @@ use highwater_connector::{AllowedPaths, ConnectorError, Problem};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
 
-use crate::catalog::{Catalog, LoadedTable, TableName, TargetUrl};
+use crate::catalog::{Allowed, Catalog, LoadedTable, TableName, TargetUrl};
 use crate::data::Value;
 use crate::error::Error;
 use crate::format::Type;
@@ -60,21 +60,30 @@ impl Inspector {
     /// # Errors
     /// If a setting is invalid, or a REST catalog cannot be reached.
     pub fn open(url: &TargetUrl, config: &BTreeMap<String, String>) -> Result<Self> {
+        Self::open_within(&url.allowed(AllowedPaths::new("", [PathBuf::from("/")])), config)
+    }
+
+    /// Connects within limits that also apply to the files that a table's metadata names.
+    pub(crate) fn open_within(
+        allowed: &Allowed,
+        config: &BTreeMap<String, String>,
+    ) -> Result<Self> {
         let invalid =
             |problem: Problem| Error::Rejected(format!("{} {}", problem.key, problem.message));
-        let allowed = url.allowed(AllowedPaths::new("", [PathBuf::from("/")]));
+        let mut known = config.clone();
+        known.retain(|name, _| Self::is_setting(name));
         let parsed = settings::definition()
-            .parse_known(config)
+            .parse(&known, &[])
             .map_err(|mut problems| invalid(problems.remove(0)))?;
         let mut settings =
-            Settings::read(&parsed, &allowed, &std::env::temp_dir()).map_err(invalid)?;
+            Settings::read(&parsed, allowed, &std::env::temp_dir()).map_err(invalid)?;
         settings.connector = config.get("name").cloned().unwrap_or_default();
         Ok(Self { catalog: settings.target.connect()?, settings })
     }
 
     /// Returns true if the sink has a setting of this name.
     pub fn is_setting(name: &str) -> bool {
-        settings::definition().keys().iter().any(|key| key.name == name)
+        settings::definition().keys().iter().any(|key| key.covers(name))
     }
 
     /// Returns the namespace and the name of a source table's copy.
@@ -106,6 +115,13 @@ impl Inspector {
     pub(crate) fn omissions(&self) -> Result<Vec<String>> {
         let ledger = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default();
         Ok(ledger.omissions.into_values().collect())
+    }
+
+    /// Returns the tables whose readers wait only for the end of a migration or of a snapshot.
+    pub(crate) fn pending_tables(&self) -> Result<Vec<String>> {
+        let mut tables = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default().tables;
+        tables.retain(|_, entry| entry.pending_since_ms.is_some() && entry.defect().is_none());
+        Ok(tables.into_keys().collect())
     }
 
     /// Describes the copy of a source table, or returns `None` if it does not exist.
@@ -145,11 +161,14 @@ impl Inspector {
 
 fn describe(table: &LoadedTable) -> Result<InspectedTable> {
     let origin = Origin::of(table)?;
-    let columns = table.metadata.schema().fields.iter().enumerate().map(|(at, field)| {
-        // The sink appends a number to a name that differs from another only in case.
-        let source_name = origin.as_ref().and_then(|origin| origin.columns.get(at));
-        let source_name = source_name
-            .filter(|name| field.name.rsplit_once('_').is_some_and(|(stem, _)| stem == *name));
+    let columns = table.metadata.schema().fields.iter().map(|field| {
+        // The sink may lower a name, and appends a number to one that differs from another only in case.
+        let stem = field.name.rsplit_once('_').map_or("", |(stem, _)| stem);
+        let is_mapped = |name: &&String| {
+            stem == *name || [stem, &field.name].contains(&name.to_lowercase().as_str())
+        };
+        let source_name =
+            origin.as_ref().and_then(|origin| origin.columns.get(&field.id)).filter(is_mapped);
         InspectedColumn {
             name: source_name.unwrap_or(&field.name).clone(),
             type_name: type_name(&field.kind),

@@ -4,20 +4,28 @@
 //! one with an operation that fails if it exists. `version-hint.text` is only for other readers.
 
 use std::fs::File;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
 use super::{Catalog, Commit, LoadedTable, TableName};
 use crate::error::{Error, Result};
-use crate::format::{PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update};
+use crate::format::{
+    Design, PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update,
+};
 use crate::storage::{Location, Storage, if_found};
 
 pub(super) const LOCK_FILE: &str = ".highwater.lock";
 const MAX_HINT_ATTEMPTS: usize = 5;
+/// A time in which no other writer is likely to have taken over a table.
+const PROMPT: Duration = Duration::from_secs(2);
 
 pub(super) struct FileCatalog {
     pub(super) storage: Storage,
     pub(super) warehouse: String,
+    /// Whether the server is known to support conditional writes.
+    pub(super) is_probed: AtomicBool,
 }
 
 struct Version {
@@ -88,10 +96,16 @@ impl FileCatalog {
         metadata: TableMetadata,
     ) -> Result<Option<LoadedTable>> {
         let metadata_location = self.version_file(name, number);
+        let began = Instant::now();
         if !self.storage.publish(&metadata_location, serde_json::to_vec(&metadata)?.into())? {
             return Ok(None);
         }
-        let versions = self.update_hint(name)?;
+        // Unless this writer has stalled, its version is the newest, which saves one listing.
+        let is_prompt = number > 1 && began.elapsed() < PROMPT;
+        if is_prompt {
+            self.storage.replace(&self.hint_file(name), number.to_string().into())?;
+        }
+        let versions = self.update_hint(name, is_prompt.then_some(number))?;
         // S3 has no lock, so a stalled writer can recreate a version that was already removed.
         if versions.last().is_none_or(|newest| *newest > number + PREVIOUS_VERSIONS) {
             return Err(overtaken(name));
@@ -106,8 +120,7 @@ impl FileCatalog {
     }
 
     /// Points the hint at the newest version, and returns all versions.
-    fn update_hint(&self, name: &TableName) -> Result<Vec<usize>> {
-        let mut written = None;
+    fn update_hint(&self, name: &TableName, mut written: Option<usize>) -> Result<Vec<usize>> {
         // On S3, a slow write can replace a newer writer's hint, so each write is checked.
         for _ in 0..MAX_HINT_ATTEMPTS {
             let versions = self.versions(name)?;
@@ -126,7 +139,9 @@ impl FileCatalog {
         let probe = format!("{}/.highwater-probe-{}", self.warehouse, Uuid::new_v4());
         self.storage.write(&probe, "first")?;
         let overwritten = self.storage.publish(&probe, "second".into());
-        self.storage.delete(&probe)?;
+        if let Err(error) = self.storage.delete(&probe) {
+            tracing::warn!("a test file could not be removed: {error}");
+        }
         if overwritten? {
             let what = "the server ignores If-None-Match, so it is safe only with a REST catalog";
             return Err(Error::Rejected(format!("{}: {what}", self.warehouse)));
@@ -154,7 +169,7 @@ impl Catalog for FileCatalog {
         let hint = if_found(self.storage.read(&self.hint_file(name)))?;
         if hint.is_none_or(|hint| hint != current.number.to_string()) {
             let _lock = self.lock()?;
-            self.update_hint(name)?;
+            self.update_hint(name, None)?;
         }
         Ok(Some(current.table))
     }
@@ -163,15 +178,21 @@ impl Catalog for FileCatalog {
         &self,
         name: &TableName,
         schema: &Schema,
+        design: &Design,
         properties: &Properties,
     ) -> Result<LoadedTable> {
         let lock = self.lock()?;
         if self.versions(name)?.is_empty() {
-            if lock.is_none() {
+            if lock.is_none() && !self.is_probed.load(Ordering::Relaxed) {
                 self.check_conditional_writes()?;
+                self.is_probed.store(true, Ordering::Relaxed);
             }
-            let metadata =
-                TableMetadata::new(name.folder(&self.warehouse), schema, properties.clone());
+            let metadata = TableMetadata::new(
+                name.folder(&self.warehouse),
+                schema,
+                design,
+                properties.clone(),
+            );
             self.publish(name, 1, metadata)?;
         }
         drop(lock);
@@ -198,6 +219,22 @@ impl Catalog for FileCatalog {
             Ok(None) => Commit::Conflict,
             Err(error) => Commit::Unknown(error),
         })
+    }
+
+    /// In a folder a load is cheap, and keeps the files of a commit out of a deleted table.
+    fn loads_in_commit(&self) -> bool {
+        matches!(Location::parse(&self.warehouse), Ok(Location::S3 { .. }))
+    }
+
+    fn trim(&self, name: &TableName) -> Result<()> {
+        let _lock = self.lock()?;
+        let hint = if_found(self.storage.read(&self.hint_file(name)))?.unwrap_or_default();
+        let mut earlier = self.versions(name)?;
+        earlier.pop();
+        earlier.retain(|number| hint != number.to_string());
+        earlier
+            .into_iter()
+            .try_for_each(|number| self.storage.delete(&self.version_file(name, number)))
     }
 
     /// Deletes the current version last, so that an interruption does not revive an older one.

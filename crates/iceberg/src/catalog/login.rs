@@ -29,6 +29,8 @@ pub(super) struct OAuth2 {
     pub(super) client_id: String,
     pub(super) client_secret: String,
     pub(super) scope: String,
+    /// The catalog's extra headers, if the catalog is also the token server.
+    pub(super) headers: http::HeaderMap,
 }
 
 pub(super) struct AccessToken {
@@ -49,7 +51,9 @@ impl OAuth2 {
         }
         let request =
             Request::post(&self.url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let response = block_on(http.send(request.body(form.into())?))?;
+        let mut request = request.body(form.into())?;
+        request.headers_mut().extend(self.headers.clone());
+        let response = block_on(http.send(request))?;
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         let status = response.status();
         let Some(token) = body["access_token"].as_str().filter(|_| status.is_success()) else {

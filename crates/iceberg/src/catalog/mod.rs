@@ -5,20 +5,22 @@ mod login;
 mod name;
 mod rest;
 mod rest_client;
+mod s3_login;
 mod target;
 #[cfg(test)]
 mod tests;
 mod url;
+mod vended;
 
-pub(crate) use name::TableName;
+pub(crate) use name::{TableName, plain_name};
 pub use target::Allowed;
-pub(crate) use target::{Target, keys};
+pub(crate) use target::{HEADERS, ROLE_KEYS, SIGV4_SERVICE, Target, keys};
 #[cfg(test)]
 pub(crate) use tests::in_folder;
 pub use url::{EnvironmentSetting, TargetUrl};
 
 use crate::error::{Error, Result};
-use crate::format::{Properties, Requirement, Schema, TableMetadata, Update};
+use crate::format::{Design, Properties, Requirement, Schema, TableMetadata, Update};
 use crate::storage::Storage;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,6 +57,7 @@ pub(crate) trait Catalog: Send + Sync {
         &self,
         name: &TableName,
         schema: &Schema,
+        design: &Design,
         properties: &Properties,
     ) -> Result<LoadedTable>;
 
@@ -68,6 +71,16 @@ pub(crate) trait Catalog: Send + Sync {
 
     /// Removes a table if it exists, but not its data files or manifests.
     fn drop_table(&self, name: &TableName) -> Result<()>;
+
+    /// Returns true if loading a table before a commit would only repeat the commit's own requests.
+    fn loads_in_commit(&self) -> bool {
+        false
+    }
+
+    /// Deletes a table's earlier metadata files, which frees space without writing anything.
+    fn trim(&self, _name: &TableName) -> Result<()> {
+        Ok(())
+    }
 
     /// Loads a table that must exist.
     fn load_existing(&self, name: &TableName) -> Result<LoadedTable> {

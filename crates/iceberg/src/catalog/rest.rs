@@ -1,5 +1,7 @@
 //! The Iceberg REST catalog protocol.
 
+use std::sync::{Arc, Weak};
+
 use highwater_net::http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -8,16 +10,31 @@ use serde_json::{Value, json};
 use super::login::url_encode;
 use super::name::escape;
 use super::rest_client::{Reply, RestClient};
+use super::vended::{StorageCredential, lease_all};
 use super::{Catalog, Commit, LoadedTable, TableName};
 use crate::error::{Error, Result};
-use crate::format::{PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update};
-use crate::storage::{Storage, base_url};
+use crate::format::{
+    Design, PREVIOUS_VERSIONS, Properties, Requirement, Schema, TableMetadata, Update,
+};
+use crate::storage::{Renewal, Storage, base_url};
 
 pub(super) struct RestCatalog {
     client: RestClient,
     storage: Storage,
     /// The catalog's URL, including the version and the warehouse's prefix.
     base: String,
+    settings: RestSettings,
+    /// The storage renews its leases through the catalog that owns it.
+    this: Weak<Self>,
+}
+
+#[derive(Clone)]
+pub(super) struct RestSettings {
+    pub(super) uri: String,
+    pub(super) prefix: String,
+    /// The folder of new namespaces, if the operator has chosen one.
+    pub(super) location: Option<String>,
+    pub(super) uses_vended: bool,
 }
 
 #[derive(Deserialize)]
@@ -25,6 +42,9 @@ pub(super) struct RestCatalog {
 struct TableResponse {
     metadata: Box<RawValue>,
     metadata_location: Option<String>,
+    #[serde(default)]
+    config: Value,
+    storage_credentials: Option<Vec<StorageCredential>>,
 }
 
 impl RestCatalog {
@@ -32,10 +52,10 @@ impl RestCatalog {
     pub(super) fn connect(
         client: RestClient,
         storage: Storage,
-        uri: &str,
-        prefix: &str,
+        settings: RestSettings,
         warehouse: &str,
-    ) -> Result<Self> {
+    ) -> Result<Arc<Self>> {
+        let RestSettings { uri, prefix, .. } = &settings;
         let mut url = format!("{uri}/v1/config");
         if !warehouse.is_empty() {
             url += &format!("?warehouse={}", url_encode(warehouse));
@@ -43,11 +63,12 @@ impl RestCatalog {
         let config: Value = client.send(&Method::GET, &url, None)?.json()?;
         let uri = base_url(config["overrides"]["uri"].as_str().unwrap_or(uri))
             .map_err(|why| Error::Rejected(format!("the URL that the catalog announces {why}")))?;
-        let configured = Some(prefix).filter(|prefix| !prefix.is_empty());
+        let configured = Some(prefix.as_str()).filter(|prefix| !prefix.is_empty());
         let default = configured.or(config["defaults"]["prefix"].as_str());
         let prefix = config["overrides"]["prefix"].as_str().or(default);
         let base = format!("{uri}/v1/{}", prefix.unwrap_or_default());
-        Ok(Self { client, storage, base: base.trim_end_matches('/').to_owned() })
+        let base = base.trim_end_matches('/').to_owned();
+        Ok(Arc::new_cyclic(|this| Self { client, storage, base, settings, this: this.clone() }))
     }
 
     fn namespace_url(&self, namespace: &str) -> String {
@@ -62,27 +83,68 @@ impl RestCatalog {
         )
     }
 
-    /// Looks for the namespace first, because the account may lack the right to create one.
-    fn ensure_namespace(&self, namespace: &str) -> Result<()> {
-        let found = self.client.send(&Method::GET, &self.namespace_url(namespace), None)?;
-        if found.status != StatusCode::NOT_FOUND {
-            return Ok(());
+    /// Creates a missing namespace, and returns its location if it has one. Looks for the namespace
+    /// first, because the account may lack the right to create one.
+    fn ensure_namespace(&self, namespace: &str) -> Result<Option<String>> {
+        let mut reply = self.client.send(&Method::GET, &self.namespace_url(namespace), None)?;
+        if reply.status == StatusCode::NOT_FOUND {
+            let mut body = json!({"namespace": [escape(namespace)], "properties": {}});
+            if let Some(root) = &self.settings.location {
+                body["properties"]["location"] = format!("{root}/{}", escape(namespace)).into();
+            }
+            reply = self.client.send(
+                &Method::POST,
+                &format!("{}/namespaces", self.base),
+                Some(&body),
+            )?;
+            if !reply.status.is_success() && reply.status != StatusCode::CONFLICT {
+                return reply.success().map(|_| None);
+            }
         }
-        let body = json!({"namespace": [escape(namespace)], "properties": {}});
-        let reply =
-            self.client.send(&Method::POST, &format!("{}/namespaces", self.base), Some(&body))?;
-        if reply.status == StatusCode::CONFLICT { Ok(()) } else { reply.success().map(drop) }
+        let described: Value = reply.json().unwrap_or_default();
+        Ok(described["properties"]["location"]
+            .as_str()
+            .map(|it| it.trim_end_matches('/').to_owned()))
     }
-}
 
-fn loaded(name: &TableName, reply: Reply) -> Result<LoadedTable> {
-    let response: TableResponse = reply.json()?;
-    let metadata = TableMetadata::parse(response.metadata.get().as_bytes());
-    Ok(LoadedTable {
-        name: name.clone(),
-        metadata: metadata.map_err(|error| error.context(format_args!("table {name}")))?,
-        metadata_location: response.metadata_location.unwrap_or_default(),
-    })
+    /// Sends the request that creates a table. Some catalogs reject a location and others need one,
+    /// so the namespace's is offered only after a rejection.
+    fn send_creation(&self, name: &TableName, mut body: Value) -> Result<Reply> {
+        let inherited = self.ensure_namespace(&name.namespace)?;
+        let url = self.namespace_url(&name.namespace) + "/tables";
+        let location = if let Some(root) = &self.settings.location {
+            name.folder(root)
+        } else {
+            let reply = self.client.send(&Method::POST, &url, Some(&body))?;
+            match inherited {
+                _ if reply.status != StatusCode::BAD_REQUEST => return Ok(reply),
+                Some(folder) => format!("{folder}/{}", escape(&name.name)),
+                None => {
+                    return Ok(reply.with_hint(
+                        "some catalogs need iceberg.catalog.location or iceberg.name.mapping=lower",
+                    ));
+                }
+            }
+        };
+        body["location"] = location.into();
+        self.client.send(&Method::POST, &url, Some(&body))
+    }
+
+    fn loaded(&self, name: &TableName, reply: Reply) -> Result<LoadedTable> {
+        let response: TableResponse = reply.json()?;
+        let metadata = TableMetadata::parse(response.metadata.get().as_bytes())
+            .map_err(|error| error.context(format_args!("table {name}")))?;
+        if self.settings.uses_vended {
+            let (catalog, name) = (self.this.clone(), name.clone());
+            let renewal: Renewal = Arc::new(move || {
+                catalog.upgrade().map_or(Ok(()), |catalog| catalog.load(&name).map(drop))
+            });
+            let credentials = response.storage_credentials.unwrap_or_default();
+            lease_all(&self.storage, &metadata, &response.config, &credentials, &renewal);
+        }
+        let metadata_location = response.metadata_location.unwrap_or_default();
+        Ok(LoadedTable { name: name.clone(), metadata, metadata_location })
+    }
 }
 
 /// Reports a commit as successful only if `table` shows its result. A catalog may respond with a
@@ -104,16 +166,16 @@ impl Catalog for RestCatalog {
 
     fn load(&self, name: &TableName) -> Result<Option<LoadedTable>> {
         let reply = self.client.send(&Method::GET, &self.table_url(name), None)?;
-        (reply.status != StatusCode::NOT_FOUND).then(|| loaded(name, reply)).transpose()
+        (reply.status != StatusCode::NOT_FOUND).then(|| self.loaded(name, reply)).transpose()
     }
 
     fn create(
         &self,
         name: &TableName,
         schema: &Schema,
+        design: &Design,
         properties: &Properties,
     ) -> Result<LoadedTable> {
-        self.ensure_namespace(&name.namespace)?;
         // By default, a catalog keeps the metadata file of every commit forever.
         let mut all = Properties::from([
             ("format-version".to_owned(), "2".to_owned()),
@@ -121,18 +183,26 @@ impl Catalog for RestCatalog {
             ("write.metadata.previous-versions-max".to_owned(), PREVIOUS_VERSIONS.to_string()),
         ]);
         all.extend(properties.clone());
-        let body = json!({
+        let mut body = json!({
             "name": escape(&name.name),
             "schema": schema.renumbered(),
             "stage-create": false,
             "properties": all,
         });
-        let url = self.namespace_url(&name.namespace) + "/tables";
-        let reply = self.client.send(&Method::POST, &url, Some(&body))?;
-        if reply.status == StatusCode::CONFLICT {
+        if !design.partition.is_empty() {
+            body["partition-spec"] = design.spec();
+        }
+        if !design.sort.is_empty() {
+            body["write-order"] = json!(design.order());
+        }
+        let reply = self.send_creation(name, body)?;
+        // Not every catalog vends credentials with a new table.
+        if reply.status == StatusCode::CONFLICT
+            || reply.status.is_success() && self.settings.uses_vended
+        {
             self.load_existing(name)
         } else {
-            loaded(name, reply)
+            self.loaded(name, reply)
         }
     }
 
@@ -155,7 +225,9 @@ impl Catalog for RestCatalog {
             _ => None,
         });
         // No requirement can protect a snapshot that was tagged after `base` was loaded.
-        if updates.iter().any(|update| matches!(update, Update::RemoveSnapshots(_)))
+        if updates
+            .iter()
+            .any(|update| matches!(update, Update::RemoveSnapshots(_) | Update::RemoveRef(..)))
             && !self.load(name)?.is_some_and(|table| table.metadata.accepts(requirements, updates))
         {
             return Ok(Commit::Conflict);
@@ -165,9 +237,9 @@ impl Catalog for RestCatalog {
             Err(error) => return Ok(Commit::Unknown(error)),
         };
         if reply.status.is_success() {
-            return Ok(
-                loaded(name, reply).map_or_else(Commit::Unknown, |table| outcome(table, added))
-            );
+            return Ok(self
+                .loaded(name, reply)
+                .map_or_else(Commit::Unknown, |table| outcome(table, added)));
         }
         // A gateway may have repeated the request, which then conflicts with its own result.
         match self.load(name) {
@@ -186,7 +258,13 @@ impl Catalog for RestCatalog {
     }
 
     fn drop_table(&self, name: &TableName) -> Result<()> {
-        let reply = self.client.send(&Method::DELETE, &self.table_url(name), None)?;
+        let url = self.table_url(name);
+        let mut reply = self.client.send(&Method::DELETE, &url, None)?;
+        // S3 Tables drops a table only with its files.
+        if matches!(reply.status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN) {
+            reply =
+                self.client.send(&Method::DELETE, &format!("{url}?purgeRequested=true"), None)?;
+        }
         if reply.status == StatusCode::NOT_FOUND { Ok(()) } else { reply.success().map(drop) }
     }
 }

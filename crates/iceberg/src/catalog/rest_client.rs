@@ -7,13 +7,14 @@ use bytes::Bytes;
 use highwater_net::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use highwater_net::http::{Method, Request, StatusCode};
 use highwater_net::{Backoff, Jitter};
+use http::HeaderMap;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::login::{AccessToken, Login, is_transient};
 use crate::error::{Error, Result};
-use crate::storage::{Http, S3, block_on};
+use crate::storage::{Http, S3, block_on, is_throttled};
 
 /// Short failures are retried here. After a longer one, the worker restarts the task.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,6 +24,7 @@ const MAX_MESSAGE_CHARS: usize = 400;
 pub(super) struct RestClient {
     http: Http,
     login: Login,
+    headers: HeaderMap,
     signer: Arc<S3>,
     token: Mutex<Option<AccessToken>>,
 }
@@ -38,6 +40,14 @@ impl Reply {
         self.body
     }
 
+    /// Adds advice to the error of a rejected request.
+    pub(super) fn with_hint(mut self, hint: &str) -> Self {
+        if let Err(Error::Rejected(what)) = &mut self.body {
+            *what += &format!("; {hint}");
+        }
+        self
+    }
+
     pub(super) fn json<T: DeserializeOwned>(self) -> Result<T> {
         // The parser's message could quote storage credentials from the response.
         let unexpected =
@@ -47,8 +57,8 @@ impl Reply {
 }
 
 impl RestClient {
-    pub(super) fn new(http: Http, login: Login, signer: Arc<S3>) -> Self {
-        Self { http, login, signer, token: Mutex::default() }
+    pub(super) fn new(http: Http, login: Login, headers: HeaderMap, signer: Arc<S3>) -> Self {
+        Self { http, login, headers, signer, token: Mutex::default() }
     }
 
     /// Sends a request that is safe to repeat.
@@ -88,6 +98,7 @@ impl RestClient {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
         let mut request = request.body(body.map(Value::to_string).unwrap_or_default().into())?;
+        request.headers_mut().extend(self.headers.clone());
         if let Login::SigV4 { service } = &self.login {
             request = block_on(self.signer.sign(service, request))?;
             let token = request.headers().get("x-amz-security-token");
@@ -102,7 +113,7 @@ impl RestClient {
         if let Some(message) = error_message(response.body(), secret.as_deref()) {
             what += &format!(": {message}");
         }
-        if is_transient(status) {
+        if is_transient(status) || is_throttled(&response) {
             return Err(Error::Unavailable(what));
         }
         Ok(Reply { status, body: Err(Error::Rejected(what)) })

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_connector::Importance::{High, Low, Medium};
-use highwater_connector::KeyType::{Int, Password, String as Text};
+use highwater_connector::KeyType::{Choice, Int, List, Password, String as Text};
 use highwater_connector::{AllowedPaths, Config, ConfigKey, Problem};
 use highwater_net::tls::{self, ClientConfig, ClientTls, Pem, PemPlace, Verification, rustls};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::Url;
 
 use super::Catalog;
 use super::files::{FileCatalog, LOCK_FILE};
 use super::login::{Login, OAuth2};
-use super::rest::RestCatalog;
+use super::rest::{RestCatalog, RestSettings};
 use super::rest_client::RestClient;
+use super::s3_login::s3_settings;
 use crate::error::Result;
-use crate::storage::{Credentials, Http, Location, S3, S3Settings, Storage, UrlCheck, base_url};
+use crate::storage::{Http, Location, S3, S3Settings, Storage, UrlCheck, base_url};
 
 pub(super) const WAREHOUSE: &str = "iceberg.warehouse";
 pub(super) const CATALOG_URI: &str = "iceberg.catalog.uri";
@@ -25,15 +27,25 @@ pub(super) const TOKEN: &str = "iceberg.catalog.token";
 pub(super) const CREDENTIAL: &str = "iceberg.catalog.credential";
 pub(super) const OAUTH2_URI: &str = "iceberg.catalog.oauth2.uri";
 pub(super) const OAUTH2_SCOPE: &str = "iceberg.catalog.oauth2.scope";
-pub(super) const SIGV4_SERVICE: &str = "iceberg.catalog.sigv4.service";
+pub(crate) const SIGV4_SERVICE: &str = "iceberg.catalog.sigv4.service";
 pub(super) const ENDPOINT: &str = "iceberg.s3.endpoint";
 pub(super) const REGION: &str = "iceberg.s3.region";
 pub(super) const KEY_ID: &str = "iceberg.s3.access.key.id";
 pub(super) const SECRET_KEY: &str = "iceberg.s3.secret.access.key";
 pub(super) const SESSION_TOKEN: &str = "iceberg.s3.session.token";
 pub(super) const METADATA_ENDPOINT: &str = "iceberg.s3.metadata.endpoint";
+pub(super) const ROLE_ARN: &str = "iceberg.s3.role.arn";
+pub(super) const TOKEN_FILE: &str = "iceberg.s3.token.file";
+pub(super) const STS_ENDPOINT: &str = "iceberg.s3.sts.endpoint";
+pub(super) const CONTAINER_ENDPOINT: &str = "iceberg.s3.container.endpoint";
+pub(super) const LOCATION: &str = "iceberg.catalog.location";
+pub(crate) const HEADERS: &str = "iceberg.catalog.headers";
+pub(super) const VENDED: &str = "iceberg.catalog.vended.credentials";
 const TLS_CA: &str = "iceberg.tls.ca";
 const TIMEOUT: &str = "iceberg.request.timeout.ms";
+
+/// The settings that each select a role instead of S3 keys.
+pub(crate) const ROLE_KEYS: [&str; 3] = [METADATA_ENDPOINT, ROLE_ARN, CONTAINER_ENDPOINT];
 
 pub(super) const DEFAULT_REGION: &str = "us-east-1";
 
@@ -57,6 +69,14 @@ const KEYS: &[ConfigKey] = &highwater_connector::keys! {
     /// Service name, such as `glue` or `s3tables`, with which catalog requests are signed, using the
     /// S3 credentials and region. Empty: they are not signed.
     SIGV4_SERVICE: Text, Some(""), Medium;
+    /// Further headers for the REST catalog, each as `NAME=VALUE`. Give a secret as a reference.
+    HEADERS: List, Some(""), Low;
+    /// Folder for new namespaces and tables, such as `s3://BUCKET/PREFIX`. Empty: the REST catalog
+    /// chooses, or else the namespace's `location` applies.
+    LOCATION: Text, Some(""), Low;
+    /// Whether the REST catalog is asked for each table's S3 credentials. `auto`: only if the sink
+    /// has none.
+    VENDED: Choice(&["auto", "true", "false"]), Some("auto"), Low;
     /// URL of the S3 server, without the bucket. Empty: Amazon S3 in the region.
     ENDPOINT: Text, Some(""), Medium;
     /// Region of the bucket.
@@ -70,6 +90,15 @@ const KEYS: &[ConfigKey] = &highwater_connector::keys! {
     /// URL of the instance metadata service that supplies S3 credentials instead of keys. Empty: no
     /// such service is contacted.
     METADATA_ENDPOINT: Text, Some(""), Low;
+    /// Role that is assumed with the web identity in `iceberg.s3.token.file`, instead of keys.
+    ROLE_ARN: Text, Some(""), Low;
+    /// URL of the token service that grants that role. Empty: Amazon's in the region.
+    STS_ENDPOINT: Text, Some(""), Low;
+    /// Full URL at which a container's agent supplies S3 credentials instead of keys.
+    CONTAINER_ENDPOINT: Text, Some(""), Low;
+    /// File in `worker.allowed_paths` with the web identity, or the token for the container's agent.
+    /// It is read again at each renewal.
+    TOKEN_FILE: Text, Some(""), Low;
     /// Trusted certificate authorities for S3 and the catalog as PEM text, usually `${file:PATH}`.
     /// Empty: the operating system's authorities are trusted.
     TLS_CA: Text, Some(""), Low;
@@ -84,7 +113,7 @@ pub(crate) fn keys() -> Vec<ConfigKey> {
 /// The folders and URLs that the server's operator allows the sink to use.
 #[derive(Clone)]
 pub struct Allowed {
-    paths: AllowedPaths,
+    pub(super) paths: AllowedPaths,
     urls: UrlCheck,
 }
 
@@ -113,7 +142,7 @@ pub(crate) struct Target {
 enum Kind {
     Folder,
     Bucket,
-    Rest { uri: String, prefix: String, login: Login },
+    Rest { settings: RestSettings, login: Box<Login>, headers: HeaderMap },
 }
 
 impl Target {
@@ -122,8 +151,7 @@ impl Target {
         let s3 = s3_settings(config, allowed)?;
         let mut warehouse = config.text(WAREHOUSE).to_owned();
         let kind = if let Some(uri) = allowed_url(config, CATALOG_URI, allowed)? {
-            let prefix = config.text(PREFIX).trim_matches('/').to_owned();
-            Kind::Rest { login: login(config, &uri, allowed)?, uri, prefix }
+            rest(config, uri, &s3, allowed)?
         } else if warehouse.is_empty() {
             return Err(Problem::new(
                 WAREHOUSE,
@@ -132,7 +160,7 @@ impl Target {
         } else {
             reject(
                 config,
-                &[PREFIX, TOKEN, CREDENTIAL, OAUTH2_URI, SIGV4_SERVICE],
+                &[PREFIX, TOKEN, CREDENTIAL, OAUTH2_URI, SIGV4_SERVICE, HEADERS, LOCATION],
                 "has no effect without a REST catalog",
             )?;
             match warehouse_location(config.text(WAREHOUSE))
@@ -141,7 +169,14 @@ impl Target {
                 Location::Local(folder) => {
                     reject(
                         config,
-                        &[ENDPOINT, KEY_ID, METADATA_ENDPOINT, TLS_CA],
+                        &[
+                            ENDPOINT,
+                            KEY_ID,
+                            METADATA_ENDPOINT,
+                            ROLE_ARN,
+                            CONTAINER_ENDPOINT,
+                            TLS_CA,
+                        ],
                         "has no effect on a folder",
                     )?;
                     // The lock file may be a link that leaves the folder.
@@ -167,7 +202,7 @@ impl Target {
         if needs_credentials && s3.credentials.is_none() {
             return Err(Problem::new(
                 KEY_ID,
-                format!("is required unless {METADATA_ENDPOINT} is set"),
+                format!("is required unless one of {} is set", ROLE_KEYS.join(", ")),
             ));
         }
         let tls = tls_config(config, &kind)?;
@@ -185,16 +220,24 @@ impl Target {
         matches!(self.kind, Kind::Folder)
     }
 
+    /// Returns the free space of a folder's disk.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let folder = self.warehouse.strip_prefix("file://").filter(|_| self.is_local())?;
+        rustix::fs::statvfs(folder).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     pub(crate) fn connect(&self) -> Result<Arc<dyn Catalog>> {
         let Self { kind, warehouse, s3, tls, timeout, allowed } = self.clone();
         let http = Http::new(tls, allowed.urls, timeout)?;
         let s3 = Arc::new(S3::new(s3, http.clone())?);
         let storage = Storage::new(allowed.paths, Arc::clone(&s3));
         Ok(match kind {
-            Kind::Folder | Kind::Bucket => Arc::new(FileCatalog { storage, warehouse }),
-            Kind::Rest { uri, prefix, login } => {
-                let client = RestClient::new(http, login, s3);
-                Arc::new(RestCatalog::connect(client, storage, &uri, &prefix, &warehouse)?)
+            Kind::Folder | Kind::Bucket => {
+                Arc::new(FileCatalog { storage, warehouse, is_probed: false.into() })
+            }
+            Kind::Rest { settings, login, headers } => {
+                let client = RestClient::new(http, *login, headers, s3);
+                RestCatalog::connect(client, storage, settings, &warehouse)?
             }
         })
     }
@@ -205,9 +248,12 @@ impl fmt::Display for Target {
         match &self.kind {
             Kind::Folder => f.write_str(self.warehouse.trim_start_matches("file://")),
             Kind::Bucket => write!(f, "{} at {}", self.warehouse, self.s3.endpoint),
-            Kind::Rest { uri, prefix, .. } if !prefix.is_empty() => write!(f, "{prefix} at {uri}"),
-            Kind::Rest { uri, .. } if self.warehouse.is_empty() => f.write_str(uri),
-            Kind::Rest { uri, .. } => write!(f, "{} at {uri}", self.warehouse),
+            Kind::Rest { settings: RestSettings { uri, prefix, .. }, .. } => {
+                match [prefix, &self.warehouse].into_iter().find(|name| !name.is_empty()) {
+                    Some(name) => write!(f, "{name} at {uri}"),
+                    None => f.write_str(uri),
+                }
+            }
         }
     }
 }
@@ -222,31 +268,31 @@ pub(super) fn warehouse_location(text: &str) -> Result<Location<'_>, &'static st
     Location::parse(text)
 }
 
-pub(super) fn amazon_endpoint(region: &str) -> String {
-    format!("https://s3.{region}.amazonaws.com")
-}
-
-fn url(config: &Config, key: &str) -> Result<Option<String>, Problem> {
+pub(super) fn url(config: &Config, key: &str) -> Result<Option<String>, Problem> {
     config.given(key).map(base_url).transpose().map_err(|why| Problem::new(key, why))
 }
 
-fn allowed_url(config: &Config, key: &str, allowed: &Allowed) -> Result<Option<String>, Problem> {
+pub(super) fn allowed_url(
+    config: &Config,
+    key: &str,
+    allowed: &Allowed,
+) -> Result<Option<String>, Problem> {
     url(config, key)?.map(|url| check_allowed(key, &url, allowed).map(|()| url)).transpose()
 }
 
-fn check_allowed(key: &str, url: &str, allowed: &Allowed) -> Result<(), Problem> {
+pub(super) fn check_allowed(key: &str, url: &str, allowed: &Allowed) -> Result<(), Problem> {
     let url = Url::parse(url).map_err(|error| Problem::new(key, format!("is invalid: {error}")))?;
     (allowed.urls)(&url).map_err(|why| Problem::new(key, why))
 }
 
 /// Fails if one of `keys` is set.
-fn reject(config: &Config, keys: &[&str], why: &str) -> Result<(), Problem> {
+pub(super) fn reject(config: &Config, keys: &[&str], why: &str) -> Result<(), Problem> {
     let given = keys.iter().find(|key| config.given(key).is_some());
     given.map_or(Ok(()), |key| Err(Problem::new(key, why)))
 }
 
 /// Reads a secret. One from a file often ends with a line break.
-fn secret(config: &Config, key: &str) -> Result<Option<String>, Problem> {
+pub(super) fn secret(config: &Config, key: &str) -> Result<Option<String>, Problem> {
     let value = config.given(key).map(str::trim);
     if value.is_some_and(|value| value.contains(char::is_control)) {
         return Err(Problem::new(key, "must not contain line breaks or other control characters"));
@@ -255,26 +301,51 @@ fn secret(config: &Config, key: &str) -> Result<Option<String>, Problem> {
 }
 
 /// Reads a name that becomes part of a host name or a signature.
-fn identifier(config: &Config, key: &str) -> Result<Option<String>, Problem> {
+pub(super) fn identifier(config: &Config, key: &str) -> Result<Option<String>, Problem> {
     if !config.text(key).bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
         return Err(Problem::new(key, "must contain only letters, digits, '-' and '_'"));
     }
     Ok(config.given(key).map(str::to_owned))
 }
 
-fn s3_settings(config: &Config, allowed: &Allowed) -> Result<S3Settings, Problem> {
-    let region = identifier(config, REGION)?.unwrap_or_else(|| DEFAULT_REGION.to_owned());
-    let endpoint = url(config, ENDPOINT)?.unwrap_or_else(|| amazon_endpoint(&region));
-    let credentials = if let Some(key_id) = secret(config, KEY_ID)? {
-        reject(config, &[METADATA_ENDPOINT], &format!("cannot be combined with {KEY_ID}"))?;
-        let missing = || Problem::new(SECRET_KEY, format!("is required with {KEY_ID}"));
-        let secret_key = secret(config, SECRET_KEY)?.ok_or_else(missing)?;
-        Some(Credentials::Keys { key_id, secret_key, token: secret(config, SESSION_TOKEN)? })
-    } else {
-        reject(config, &[SECRET_KEY, SESSION_TOKEN], &format!("has no effect without {KEY_ID}"))?;
-        allowed_url(config, METADATA_ENDPOINT, allowed)?.map(Credentials::Instance)
+fn rest(config: &Config, uri: String, s3: &S3Settings, allowed: &Allowed) -> Result<Kind, Problem> {
+    let location = config.given(LOCATION).map(|it| it.trim_end_matches('/'));
+    location.map(warehouse_location).transpose().map_err(|why| Problem::new(LOCATION, why))?;
+    // A catalog that cannot vend credentials may refuse the whole request.
+    let uses_vended = config.text(VENDED).parse().unwrap_or(s3.credentials.is_none());
+    let mut headers = headers(config)?;
+    if uses_vended {
+        headers
+            .insert("x-iceberg-access-delegation", HeaderValue::from_static("vended-credentials"));
+    }
+    let login = Box::new(login(config, &uri, allowed)?);
+    let prefix = config.text(PREFIX).trim_matches('/').to_owned();
+    let settings = RestSettings { uri, prefix, location: location.map(str::to_owned), uses_vended };
+    Ok(Kind::Rest { settings, login, headers })
+}
+
+fn headers(config: &Config) -> Result<HeaderMap, Problem> {
+    const OWN: [&str; 6] = [
+        "authorization",
+        "host",
+        "content-type",
+        "content-length",
+        "transfer-encoding",
+        "connection",
+    ];
+    let parse = |entry: &str| {
+        let (name, value) = entry.split_once('=').filter(|_| entry.is_ascii())?;
+        let name =
+            name.trim().parse::<HeaderName>().ok().filter(|it| !OWN.contains(&it.as_str()))?;
+        Some((name, value.trim().parse::<HeaderValue>().ok()?))
     };
-    Ok(S3Settings { endpoint, region, credentials })
+    let entries = Some(config.list(HEADERS)).filter(|entries| entries.len() <= 50);
+    entries.and_then(|entries| entries.into_iter().map(parse).collect()).ok_or_else(|| {
+        Problem::new(
+            HEADERS,
+            format!("must have up to 50 entries NAME=VALUE, and none of {}", OWN.join(", ")),
+        )
+    })
 }
 
 fn login(config: &Config, catalog: &str, allowed: &Allowed) -> Result<Login, Problem> {
@@ -286,7 +357,9 @@ fn login(config: &Config, catalog: &str, allowed: &Allowed) -> Result<Login, Pro
             Some(_) => config.text(OAUTH2_URI).trim().to_owned(),
             None => format!("{catalog}/v1/oauth/tokens"),
         };
+        let is_catalog = url.starts_with(&format!("{catalog}/"));
         return Ok(Login::OAuth2(OAuth2 {
+            headers: if is_catalog { headers(config)? } else { HeaderMap::new() },
             url,
             client_id: client_id.to_owned(),
             client_secret: client_secret.to_owned(),

@@ -34,7 +34,9 @@ impl Lake {
     fn create(&self, name: &str) -> LoadedTable {
         let fields = vec![Field::new(7, "id", Type::Long, true)];
         let schema = Schema { schema_id: 0, fields, identifier_field_ids: vec![7] };
-        self.catalog.create(&TableName::new("n", name), &schema, &Properties::new()).unwrap()
+        self.catalog
+            .create(&TableName::new("n", name), &schema, &Design::default(), &Properties::new())
+            .unwrap()
     }
 
     /// Adds a snapshot, and returns false after a conflict.
@@ -199,6 +201,11 @@ fn a_bad_setting_is_named() {
         (bucket, "iceberg.s3.access.key.id", "", "is required"),
         (bucket, "iceberg.s3.endpoint", "http://other", "is not named"),
         (bucket, "iceberg.s3.metadata.endpoint", "http://other", "is not named"),
+        (bucket, "iceberg.s3.container.endpoint", "http://other", "is not named"),
+        ("iceberg:s3://b?role-arn=r", "iceberg.s3.sts.endpoint", "http://other", "is not named"),
+        ("iceberg:s3://b?role-arn=r", "iceberg.s3.token.file", "/token", "worker.allowed_paths"),
+        (rest, "iceberg.catalog.headers", "Host=other", "NAME=VALUE"),
+        (rest, "iceberg.catalog.location", "lake", "absolute"),
         (bucket, "iceberg.s3.region", "other/", "only letters"),
         (bucket, "iceberg.catalog.token", "t", "no effect"),
         (bucket, "iceberg.warehouse", "lake", "absolute"),

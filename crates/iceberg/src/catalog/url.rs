@@ -1,32 +1,44 @@
 //! Translates an `iceberg:` URL from the command line into the sink's settings.
 
 use std::collections::BTreeMap;
-use std::path::{Component, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use highwater_connector::AllowedPaths;
 use highwater_connector::files::expand_home;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use super::name::{TableName, escape};
+use super::s3_login::amazon_token_service;
 use super::target::{
-    Allowed, CATALOG_URI, CREDENTIAL, DEFAULT_REGION, ENDPOINT, KEY_ID, METADATA_ENDPOINT,
-    OAUTH2_SCOPE, OAUTH2_URI, PREFIX, REGION, SECRET_KEY, SESSION_TOKEN, SIGV4_SERVICE, TOKEN,
-    WAREHOUSE, amazon_endpoint, warehouse_location,
+    Allowed, CATALOG_URI, CONTAINER_ENDPOINT, CREDENTIAL, DEFAULT_REGION, ENDPOINT, HEADERS,
+    KEY_ID, LOCATION, METADATA_ENDPOINT, OAUTH2_SCOPE, OAUTH2_URI, PREFIX, REGION, ROLE_ARN,
+    ROLE_KEYS, SECRET_KEY, SESSION_TOKEN, SIGV4_SERVICE, STS_ENDPOINT, TOKEN, TOKEN_FILE, VENDED,
+    WAREHOUSE, warehouse_location,
 };
-use crate::storage::{Location, base_url};
+use crate::storage::{Location, amazon_endpoint, base_url};
 
 const FORMS: &str = "an Iceberg target must be iceberg:FOLDER, iceberg:s3://BUCKET/PREFIX or iceberg:https://CATALOG";
 /// The characters that a parameter's value cannot contain as they are.
 const RESERVED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b' ').add(b'#');
 /// Query parameters and their settings.
-const S3_PARAMETERS: &[(&str, &str)] =
-    &[("endpoint", ENDPOINT), ("region", REGION), ("metadata-endpoint", METADATA_ENDPOINT)];
+const S3_PARAMETERS: &[(&str, &str)] = &[
+    ("endpoint", ENDPOINT),
+    ("region", REGION),
+    ("metadata-endpoint", METADATA_ENDPOINT),
+    ("role-arn", ROLE_ARN),
+    ("sts-endpoint", STS_ENDPOINT),
+    ("container-endpoint", CONTAINER_ENDPOINT),
+    ("token-file", TOKEN_FILE),
+];
 const REST_PARAMETERS: &[(&str, &str)] = &[
     ("warehouse", WAREHOUSE),
     ("prefix", PREFIX),
     ("sigv4", SIGV4_SERVICE),
     ("oauth2-server-uri", OAUTH2_URI),
     ("scope", OAUTH2_SCOPE),
+    ("location", LOCATION),
+    ("headers", HEADERS),
+    ("vended-credentials", VENDED),
 ];
 
 /// A parsed `iceberg:` URL. It contains no secrets.
@@ -84,7 +96,16 @@ impl TargetUrl {
         } else if target.get(ENDPOINT).is_none() {
             target.urls.push(amazon_endpoint(target.get(REGION).unwrap_or(DEFAULT_REGION)));
         }
+        if target.get(ROLE_ARN).is_some() && target.get(STS_ENDPOINT).is_none() {
+            target.urls.push(amazon_token_service(target.get(REGION).unwrap_or(DEFAULT_REGION)));
+        }
         Ok(target)
+    }
+
+    /// Returns the folders of the tables and of the token file.
+    pub(crate) fn all_folders(&self) -> impl Iterator<Item = PathBuf> {
+        let token = self.get(TOKEN_FILE).and_then(|file| Path::new(file).parent());
+        self.folders.iter().cloned().chain(token.map(Path::to_owned))
     }
 
     /// Returns the URL that stands for a sink's settings, and the settings that it covers.
@@ -133,7 +154,7 @@ impl TargetUrl {
     pub fn environment(&self) -> Vec<EnvironmentSetting> {
         let mut settings = Vec::new();
         let mut add = |key, variable| settings.push(EnvironmentSetting { key, variable });
-        if !self.urls.is_empty() && self.get(METADATA_ENDPOINT).is_none() {
+        if !self.urls.is_empty() && ROLE_KEYS.iter().all(|key| self.get(key).is_none()) {
             add(KEY_ID, "AWS_ACCESS_KEY_ID");
             add(SECRET_KEY, "AWS_SECRET_ACCESS_KEY");
             add(SESSION_TOKEN, "AWS_SESSION_TOKEN");
@@ -166,7 +187,9 @@ impl TargetUrl {
                 ));
             };
             let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
-            if [ENDPOINT, METADATA_ENDPOINT, OAUTH2_URI].contains(&key) {
+            if [ENDPOINT, METADATA_ENDPOINT, OAUTH2_URI, STS_ENDPOINT, CONTAINER_ENDPOINT]
+                .contains(&key)
+            {
                 self.urls
                     .push(base_url(&value).map_err(|why| format!("the parameter {name} {why}"))?);
             }

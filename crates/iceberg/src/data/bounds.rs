@@ -23,10 +23,10 @@ impl Bounds {
             Value::Null => self.nulls += 1,
             Value::Float(number) if number.is_nan() => self.nans += 1,
             _ => {
-                if self.lower.as_ref().is_none_or(|lower| is_less(value, lower)) {
+                if self.lower.as_ref().is_none_or(|lower| value.compare(lower).is_lt()) {
                     self.lower = Some(value.clone());
                 }
-                if self.upper.as_ref().is_none_or(|upper| is_less(upper, value)) {
+                if self.upper.as_ref().is_none_or(|upper| upper.compare(value).is_lt()) {
                     self.upper = Some(value.clone());
                 }
             }
@@ -53,19 +53,8 @@ impl Bounds {
     }
 }
 
-fn is_less(left: &Value, right: &Value) -> bool {
-    match (left, right) {
-        (Value::Boolean(left), Value::Boolean(right)) => left < right,
-        (Value::Integer(left), Value::Integer(right)) => left < right,
-        (Value::Float(left), Value::Float(right)) => left.total_cmp(right).is_lt(),
-        (Value::Decimal(left), Value::Decimal(right)) => left < right,
-        (Value::Bytes(left), Value::Bytes(right)) => left < right,
-        _ => false,
-    }
-}
-
 /// Applies the specification's binary single-value serialization.
-fn encode(value: &Value, kind: &Type) -> Vec<u8> {
+pub(super) fn encode(value: &Value, kind: &Type) -> Vec<u8> {
     match (value, kind) {
         (Value::Boolean(flag), _) => vec![u8::from(*flag)],
         (Value::Integer(number), Type::Int | Type::Date) => (*number as i32).to_le_bytes().into(),

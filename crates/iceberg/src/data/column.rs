@@ -7,6 +7,7 @@ use parquet::data_type::{ByteArray, DataType};
 use parquet::schema::types::Type as ParquetType;
 
 use super::Value;
+use super::writer::TEXT_PAGE_BYTES;
 use crate::error::{Error, Result};
 use crate::format::{Field, Type};
 
@@ -72,6 +73,8 @@ pub(super) struct ColumnBuffer {
     /// For each value: the integer, the bits of the float, or the length of its part of `bytes`.
     words: Vec<i64>,
     bytes: Vec<u8>,
+    /// The length of the longest part of `bytes`.
+    longest: usize,
 }
 
 impl ColumnBuffer {
@@ -126,6 +129,7 @@ impl ColumnBuffer {
 
     fn store(&mut self, bytes: &[u8]) -> i64 {
         self.bytes.extend_from_slice(bytes);
+        self.longest = self.longest.max(bytes.len());
         bytes.len() as i64
     }
 
@@ -155,7 +159,9 @@ impl ColumnBuffer {
         convert: impl FnMut(i64) -> T::T,
     ) -> Result<()> {
         let mut values = self.words.iter().copied().map(convert);
-        for levels in self.levels.chunks(BATCH_ROWS) {
+        // A page ends only between two batches.
+        let rows = (TEXT_PAGE_BYTES / 2 / self.longest.max(1)).clamp(1, BATCH_ROWS);
+        for levels in self.levels.chunks(rows) {
             let present = levels.iter().filter(|level| **level == 1).count();
             let batch: Vec<_> = values.by_ref().take(present).collect();
             writer.write_batch(&batch, Some(levels), None)?;

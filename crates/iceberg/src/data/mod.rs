@@ -1,5 +1,6 @@
 //! Typed rows, and the Parquet files that hold them.
 
+mod arrangement;
 mod bounds;
 mod column;
 mod deletes;
@@ -7,6 +8,7 @@ mod reader;
 mod value;
 mod writer;
 
+pub(crate) use arrangement::Arrangement;
 pub(crate) use deletes::{read_deletes, write_deletes};
 pub(crate) use reader::RowReader;
 pub(crate) use value::{Row, Value, row_bytes};

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{ByteArray, DataType};
 use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::file::serialized_reader::ReadOptionsBuilder;
 
 use super::Value;
 use super::column::{BATCH_ROWS, unsupported};
@@ -17,6 +18,10 @@ use crate::storage::{Reader, Storage};
 /// The amount that is decoded at once, estimated from the row group's average row.
 const BATCH_BYTES: i64 = 128 << 10;
 const BATCH_VALUES: usize = 16 << 10;
+/// A read is sparse if the file has this many bytes for each wanted row, and for each of the requests
+/// that find the pages.
+const SPARSE_BYTES: u64 = 64 << 10;
+const SPARSE_OVERHEAD: u64 = 4;
 
 struct Column {
     field: Field,
@@ -34,6 +39,8 @@ pub(crate) struct RowReader {
     next_group: usize,
     group_end: usize,
     batch_rows: usize,
+    /// Whether only the pages of the requested rows are fetched.
+    is_sparse: bool,
     /// The positions of the rows in `values`.
     batch: Range<usize>,
     /// The decoded values, row after row.
@@ -42,9 +49,30 @@ pub(crate) struct RowReader {
 
 impl RowReader {
     pub(crate) fn open(storage: &Storage, path: &str, fields: &[Field]) -> Result<Self> {
+        Self::open_for(storage, path, fields, u64::MAX)
+    }
+
+    /// Opens a file of which about `wanted` rows will be read.
+    pub(crate) fn open_for(
+        storage: &Storage,
+        path: &str,
+        fields: &[Field],
+        wanted: u64,
+    ) -> Result<Self> {
         let file = storage.open(path)?;
-        let parquet = catch_damage(|| Ok(SerializedFileReader::new(file)?))
-            .map_err(|error| name_file(path, error))?;
+        let with_page_index = || {
+            let options = ReadOptionsBuilder::new().with_page_index().build();
+            // Another engine's file may lack the index.
+            catch_damage(|| Ok(SerializedFileReader::new_with_options(file.exact(), options)?)).ok()
+        };
+        let are_few = wanted.saturating_add(SPARSE_OVERHEAD) < file.size() / SPARSE_BYTES;
+        let indexed = are_few.then(with_page_index).flatten();
+        let is_sparse = indexed.is_some();
+        let parquet = match indexed {
+            Some(parquet) => parquet,
+            None => catch_damage(|| Ok(SerializedFileReader::new(file)?))
+                .map_err(|error| name_file(path, error))?,
+        };
         let metadata = parquet.metadata().file_metadata();
         let stored = metadata.schema_descr().columns();
         if stored.iter().any(|column| !column.get_basic_info().has_id()) {
@@ -68,6 +96,7 @@ impl RowReader {
             next_group: 0,
             group_end: 0,
             batch_rows: 0,
+            is_sparse,
             batch: 0..0,
             values: Vec::new(),
         })
@@ -115,7 +144,7 @@ impl RowReader {
             let fitting = BATCH_BYTES * i64::from(rows) / group.total_byte_size().max(1);
             self.batch_rows = (fitting as usize)
                 .min(BATCH_VALUES / self.columns.len().max(1))
-                .clamp(1, BATCH_ROWS);
+                .clamp(1, if self.is_sparse { 1 } else { BATCH_ROWS });
             self.batch = self.group_end..self.group_end;
             self.group_end += rows as usize;
             self.next_group += 1;

@@ -1,5 +1,7 @@
 //! The values of a row.
 
+use std::cmp::Ordering;
+
 use bytes::Bytes;
 
 /// One value. Widening a column's type never changes the representation of its values.
@@ -19,6 +21,29 @@ pub(crate) enum Value {
     Bytes(Bytes),
     /// A value that the source did not send. It is taken from the old row.
     Unchanged,
+}
+
+impl Value {
+    /// Orders two values of one type, neither of which is NULL.
+    #[inline]
+    pub(super) fn compare(&self, other: &Self) -> Ordering {
+        match (self, other) {
+            (Self::Boolean(left), Self::Boolean(right)) => left.cmp(right),
+            (Self::Integer(left), Self::Integer(right)) => left.cmp(right),
+            (Self::Float(left), Self::Float(right)) => left.total_cmp(right),
+            (Self::Decimal(left), Self::Decimal(right)) => left.cmp(right),
+            (Self::Bytes(left), Self::Bytes(right)) => left.cmp(right),
+            _ => Ordering::Equal,
+        }
+    }
+
+    /// Returns a copy that does not keep the value's Parquet page in memory.
+    pub(crate) fn detached(&self) -> Self {
+        match self {
+            Self::Bytes(bytes) => Self::Bytes(Bytes::copy_from_slice(bytes)),
+            other => other.clone(),
+        }
+    }
 }
 
 /// One value for each field of a schema, in the schema's order.

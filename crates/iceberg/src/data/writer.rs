@@ -20,6 +20,8 @@ use crate::storage::{Storage, Writer};
 const ROW_GROUP_BYTES: usize = 16 << 20;
 /// Small pages make it cheap to read one old row.
 const PAGE_BYTES: usize = 128 << 10;
+/// The same for strings and bytes, which a source can omit from an update.
+pub(super) const TEXT_PAGE_BYTES: usize = 32 << 10;
 
 struct Column {
     field: Field,
@@ -46,6 +48,10 @@ impl DataWriter {
                 let name = field.name.as_str().into();
                 properties =
                     properties.set_column_statistics_enabled(name, EnabledStatistics::None);
+            }
+            if matches!(field.kind, Type::String | Type::Binary) {
+                properties = properties
+                    .set_column_data_page_size_limit(field.name.as_str().into(), TEXT_PAGE_BYTES);
             }
             columns.push(Column {
                 field: field.clone(),

@@ -42,7 +42,7 @@ pub(super) fn write<T>(
     schema: &Json,
     header: &[(&str, String)],
     items: &[T],
-    to_value: fn(&T) -> Value,
+    to_value: impl Fn(&T) -> Value,
 ) -> Result<Vec<u8>> {
     let text = schema.to_string();
     let (schema, block_schema) = (AvroSchema::parse(&text)?, AvroSchema::parse(BLOCK_SCHEMA)?);

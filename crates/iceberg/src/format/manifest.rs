@@ -1,13 +1,15 @@
-//! Manifests, which list the data files or the delete files of an unpartitioned table.
+//! Manifests, which list the data files or the delete files of a table.
 
 use std::collections::BTreeMap;
 
 use highwater_data::Value;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::avro::{self, Record, list, optional, record, required};
 use super::datum::Datum as _;
 use super::manifest_list::{ManifestContent, ManifestFile};
+use super::partition::{FieldSummary, Partition, PartitionSpec};
 use super::schema::Schema;
 use crate::error::Result;
 
@@ -16,7 +18,7 @@ pub(crate) const DELETE_FILE_PATH_ID: i32 = 2_147_483_546;
 /// The field id of `pos` in a position delete file.
 pub(crate) const DELETE_POS_ID: i32 = 2_147_483_545;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) enum Content {
     #[default]
     Data = 0,
@@ -25,11 +27,12 @@ pub(crate) enum Content {
 }
 
 /// A data file or a delete file. The statistics are keyed by field id.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DataFile {
     pub(crate) content: Content,
     pub(crate) file_path: String,
     pub(crate) file_format: String,
+    pub(crate) partition: Partition,
     pub(crate) record_count: i64,
     pub(crate) file_size_in_bytes: i64,
     pub(crate) column_sizes: BTreeMap<i32, i64>,
@@ -66,7 +69,7 @@ pub(crate) struct ManifestEntry {
 pub(crate) struct NewManifest<'a> {
     pub(crate) path: &'a str,
     pub(crate) schema: &'a Schema,
-    pub(crate) partition_spec_id: i32,
+    pub(crate) spec: &'a PartitionSpec,
     pub(crate) content: ManifestContent,
     pub(crate) snapshot_id: i64,
     pub(crate) sequence_number: i64,
@@ -82,6 +85,7 @@ pub(crate) fn encode_manifest(
     manifest: &NewManifest<'_>,
     entries: &[ManifestEntry],
 ) -> Result<EncodedManifest> {
+    let spec = manifest.spec;
     let content = match manifest.content {
         ManifestContent::Data => "data",
         ManifestContent::Deletes => "deletes",
@@ -91,18 +95,25 @@ pub(crate) fn encode_manifest(
         ("content", content.to_owned()),
         ("schema", serde_json::to_string(manifest.schema)?),
         ("schema-id", manifest.schema.schema_id.to_string()),
-        ("partition-spec", "[]".to_owned()),
-        ("partition-spec-id", manifest.partition_spec_id.to_string()),
+        ("partition-spec", serde_json::to_string(&spec.fields)?),
+        ("partition-spec-id", spec.id.to_string()),
     ];
-    let bytes = avro::write(&avro_schema(), &header, entries, to_value)?;
+    let bytes = avro::write(&avro_schema(spec), &header, entries, |entry| to_value(entry, spec))?;
+    let summaries = spec.kinds.iter().enumerate().map(|(at, kind)| {
+        FieldSummary::of(
+            entries.iter().filter_map(|it| it.data_file.partition.values.get(at)),
+            kind,
+        )
+    });
     let mut file = ManifestFile {
         manifest_path: manifest.path.to_owned(),
         manifest_length: bytes.len() as i64,
-        partition_spec_id: manifest.partition_spec_id,
+        partition_spec_id: spec.id,
         content: manifest.content,
         sequence_number: manifest.sequence_number,
         min_sequence_number: manifest.sequence_number,
         added_snapshot_id: manifest.snapshot_id,
+        partitions: Some(summaries.collect()),
         ..ManifestFile::default()
     };
     for entry in entries {
@@ -131,7 +142,7 @@ pub(crate) fn decode_manifest(bytes: &[u8], manifest: &ManifestFile) -> Result<V
     entries.map_err(|error| error.context(&manifest.manifest_path))
 }
 
-fn avro_schema() -> serde_json::Value {
+fn avro_schema(spec: &PartitionSpec) -> serde_json::Value {
     let map = |key_id: i32, value_id: i32, kind: &str| {
         let fields = [required(key_id, "key", "int"), required(value_id, "value", kind)];
         let entry = record(&format!("k{key_id}_v{value_id}"), &fields);
@@ -141,7 +152,7 @@ fn avro_schema() -> serde_json::Value {
         required(134, "content", "int"),
         required(100, "file_path", "string"),
         required(101, "file_format", "string"),
-        required(102, "partition", record("r102", &[])),
+        required(102, "partition", record("r102", &spec.avro_fields())),
         required(103, "record_count", "long"),
         required(104, "file_size_in_bytes", "long"),
         optional(108, "column_sizes", map(117, 118, "long")),
@@ -165,9 +176,9 @@ fn avro_schema() -> serde_json::Value {
     record("manifest_entry", &entry)
 }
 
-fn to_value(entry: &ManifestEntry) -> Value {
+fn to_value(entry: &ManifestEntry, spec: &PartitionSpec) -> Value {
     let file = &entry.data_file;
-    let partition = Value::array(Vec::new());
+    let partition = spec.encode(&file.partition);
     let data_file = Value::array(vec![
         Value::Int32(file.content as i32),
         file.file_path.to_value(),
@@ -206,11 +217,11 @@ fn read_entry(entry: Record<'_>, manifest: &ManifestFile) -> Result<ManifestEntr
         snapshot_id: entry.get_or("snapshot_id", manifest.added_snapshot_id)?,
         sequence_number: entry.get_or("sequence_number", manifest.sequence_number)?,
         file_sequence_number: entry.get_or("file_sequence_number", manifest.sequence_number)?,
-        data_file: read_data_file(Record(entry.value("data_file")))?,
+        data_file: read_data_file(Record(entry.value("data_file")), manifest.partition_spec_id)?,
     })
 }
 
-fn read_data_file(file: Record<'_>) -> Result<DataFile> {
+fn read_data_file(file: Record<'_>, spec_id: i32) -> Result<DataFile> {
     Ok(DataFile {
         content: match file.get_or("content", 0)? {
             0 => Content::Data,
@@ -220,6 +231,7 @@ fn read_data_file(file: Record<'_>) -> Result<DataFile> {
         },
         file_path: file.get("file_path")?,
         file_format: file.get("file_format")?,
+        partition: Partition::decode(spec_id, file.value("partition"))?,
         record_count: file.get("record_count")?,
         file_size_in_bytes: file.get("file_size_in_bytes")?,
         column_sizes: file.get("column_sizes")?,

@@ -4,6 +4,7 @@ use highwater_data::Value;
 
 use super::avro::{self, Record, list, optional, record, required};
 use super::datum::Datum as _;
+use super::partition::FieldSummary;
 use super::snapshot::Snapshot;
 use crate::error::Result;
 
@@ -30,6 +31,7 @@ pub(crate) struct ManifestFile {
     pub(crate) added_rows_count: i64,
     pub(crate) existing_rows_count: i64,
     pub(crate) deleted_rows_count: i64,
+    pub(crate) partitions: Option<Vec<FieldSummary>>,
 }
 
 pub(crate) fn encode_manifest_list(
@@ -77,7 +79,18 @@ fn avro_schema() -> serde_json::Value {
 }
 
 fn to_value(file: &ManifestFile) -> Value {
-    let partitions = Value::array(Vec::new());
+    let summary = |field: &FieldSummary| {
+        let contains_nan = Value::Boolean(false);
+        Value::array(vec![
+            Value::Boolean(field.contains_null),
+            contains_nan,
+            field.lower_bound.to_value(),
+            field.upper_bound.to_value(),
+        ])
+    };
+    let partitions = file.partitions.as_ref();
+    let partitions =
+        partitions.map_or(Value::Null, |all| Value::array(all.iter().map(summary).collect()));
     Value::array(vec![
         file.manifest_path.to_value(),
         file.manifest_length.to_value(),
@@ -120,5 +133,19 @@ fn from_record(file: Record<'_>) -> Result<ManifestFile> {
         added_rows_count: file.get("added_rows_count")?,
         existing_rows_count: file.get("existing_rows_count")?,
         deleted_rows_count: file.get("deleted_rows_count")?,
+        partitions: match file.value("partitions") {
+            Value::Array(all) => {
+                Some(all.iter().map(Record).map(read_summary).collect::<Result<_>>()?)
+            }
+            _ => None,
+        },
+    })
+}
+
+fn read_summary(field: Record<'_>) -> Result<FieldSummary> {
+    Ok(FieldSummary {
+        contains_null: *field.value("contains_null") != Value::Boolean(false),
+        lower_bound: field.get("lower_bound")?,
+        upper_bound: field.get("upper_bound")?,
     })
 }

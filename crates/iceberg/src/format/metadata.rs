@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::schema::Schema;
 use super::snapshot::{MAIN_BRANCH, Properties, Snapshot, SnapshotRef, now_ms};
+use super::{Design, FIRST_PARTITION_ID};
 use crate::error::{Error, Result};
 
 /// The number of older metadata files that are kept, for readers that have just chosen one.
@@ -44,26 +45,29 @@ pub(crate) struct TableMetadata {
 }
 
 impl TableMetadata {
-    /// Describes an empty, unpartitioned and unsorted table.
-    pub(crate) fn new(location: String, schema: &Schema, properties: Properties) -> Self {
+    /// Describes an empty table.
+    pub(crate) fn new(
+        location: String,
+        schema: &Schema,
+        design: &Design,
+        properties: Properties,
+    ) -> Self {
         let schema = schema.renumbered();
-        Self {
+        let last_partition_id = FIRST_PARTITION_ID - 1 + design.partition.len() as i32;
+        let mut table = Self {
             format_version: 2,
             table_uuid: Uuid::new_v4().to_string(),
             location,
             last_updated_ms: now_ms(),
             last_column_id: schema.highest_field_id(),
             schemas: vec![schema],
-            partition_specs: vec![json!({"spec-id": 0, "fields": []})],
+            partition_specs: vec![design.spec()],
             properties,
-            other: Map::from_iter([
-                // The ids of partition fields start at 1000.
-                ("last-partition-id".to_owned(), json!(999)),
-                ("default-sort-order-id".to_owned(), json!(0)),
-                ("sort-orders".to_owned(), json!([{"order-id": 0, "fields": []}])),
-            ]),
+            other: Map::from_iter([("last-partition-id".to_owned(), json!(last_partition_id))]),
             ..Self::default()
-        }
+        };
+        table.set_sort_order(&design.order());
+        table
     }
 
     pub(crate) fn parse(json: &[u8]) -> Result<Self> {
@@ -126,16 +130,20 @@ impl TableMetadata {
 
     /// Rejects a table in which readers would ignore or reject the sink's delete files.
     pub(crate) fn check_writable(&self) -> Result<()> {
-        let reason = if self.format_version != 2 {
-            format!("has format version {}", self.format_version)
-        } else if self.partition_specs.iter().any(|spec| spec["fields"].get(0).is_some()) {
-            "is or was partitioned".to_owned()
-        } else {
-            return Ok(());
-        };
-        Err(Error::Invalid(format!(
-            "the table at {} {reason}, but the sink writes only unpartitioned tables of version 2",
-            self.location
-        )))
+        if self.format_version != 2 {
+            return Err(Error::Invalid(format!(
+                "the table at {} has format version {}, but the sink writes only version 2",
+                self.location, self.format_version
+            )));
+        }
+        self.spec(self.default_spec_id, self.schema()).map(drop)
+    }
+
+    /// Returns the folder for new files of a `kind`, which is `data` or `metadata`.
+    pub(crate) fn folder(&self, kind: &str) -> String {
+        match self.properties.get(&format!("write.{kind}.path")) {
+            Some(path) => path.trim_end_matches('/').to_owned(),
+            None => self.path(kind),
+        }
     }
 }

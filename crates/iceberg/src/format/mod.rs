@@ -7,8 +7,10 @@ pub mod fuzz;
 mod manifest;
 mod manifest_list;
 mod metadata;
+mod partition;
 mod schema;
 mod snapshot;
+mod sort;
 #[cfg(test)]
 mod tests;
 mod update;
@@ -21,6 +23,10 @@ pub(crate) use manifest_list::{
     ManifestContent, ManifestFile, decode_manifest_list, encode_manifest_list,
 };
 pub(crate) use metadata::{PREVIOUS_VERSIONS, TableMetadata};
+pub(crate) use partition::{
+    FIRST_PARTITION_ID, Partition, PartitionField, PartitionValue, Transform,
+};
 pub(crate) use schema::{Field, Schema, Type};
-pub(crate) use snapshot::{MAIN_BRANCH, Properties, Snapshot, now_ms};
+pub(crate) use snapshot::{MAIN_BRANCH, Properties, Snapshot, SnapshotRef, now_ms};
+pub(crate) use sort::{Design, SortField, SortOrder};
 pub(crate) use update::{Requirement, Update};

@@ -57,7 +57,7 @@ impl Type {
         }
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         if let Some(arguments) = text.strip_prefix("decimal(") {
             let (precision, scale) = arguments.strip_suffix(')')?.split_once(',')?;
             let (precision, scale) = (precision.trim().parse().ok()?, scale.trim().parse().ok()?);

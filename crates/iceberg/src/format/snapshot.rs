@@ -29,6 +29,29 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
+    fn counts(&self, name: &str) -> bool {
+        self.summary.get(name).is_some_and(|count| count != "0")
+    }
+
+    pub(crate) fn removes_data_files(&self) -> bool {
+        self.counts("deleted-data-files")
+    }
+
+    /// Returns false for a compaction, and for a commit that reports its totals but no change.
+    pub(crate) fn changes_rows(&self) -> bool {
+        let changes = [
+            "added-data-files",
+            "added-records",
+            "deleted-data-files",
+            "deleted-records",
+            "added-delete-files",
+            "removed-delete-files",
+        ];
+        self.summary.get("operation").is_none_or(|operation| operation != "replace")
+            && (changes.iter().any(|name| self.counts(name))
+                || !self.summary.contains_key("total-records"))
+    }
+
     /// Returns a random positive id.
     pub(crate) fn new_id() -> i64 {
         let (high, low) = Uuid::new_v4().as_u64_pair();

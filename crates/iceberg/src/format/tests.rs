@@ -47,7 +47,7 @@ fn a_dropped_column_keeps_its_id_and_an_earlier_schema_is_reused() {
 }
 
 #[test]
-fn only_unpartitioned_tables_of_version_2_are_writable() {
+fn only_version_2_and_known_transforms_are_writable() {
     assert!(spark_table().check_writable().is_ok());
     assert!(TableMetadata { format_version: 3, ..spark_table() }.check_writable().is_err());
     let partition_specs = vec![json!({"spec-id": 0, "fields": [{"source-id": 1}]})];
@@ -100,7 +100,7 @@ proptest! {
         let manifest = NewManifest {
             path: "m.avro",
             schema: &Schema::default(),
-            partition_spec_id: 0,
+            spec: &Default::default(),
             content: ManifestContent::Deletes,
             snapshot_id: 5,
             sequence_number: 6,

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
+use super::SortOrder;
 use super::metadata::{PREVIOUS_VERSIONS, TableMetadata};
 use super::schema::Schema;
 use super::snapshot::{MAIN_BRANCH, Properties, Snapshot, now_ms};
@@ -41,6 +42,9 @@ pub(crate) enum Update {
     /// Adds a snapshot and moves the main branch to it.
     AddSnapshot(Snapshot),
     RemoveSnapshots(Vec<i64>),
+    /// Removes a tag or a branch, whose head is this snapshot.
+    RemoveRef(String, i64),
+    SetSortOrder(SortOrder),
     SetProperties(Properties),
 }
 
@@ -72,6 +76,17 @@ impl Update {
                 .iter()
                 .map(|id| json!({"action": "remove-snapshots", "snapshot-ids": [id]}))
                 .collect(),
+            Self::RemoveRef(name, _) => {
+                vec![json!({"action": "remove-snapshot-ref", "ref-name": name})]
+            }
+            Self::SetSortOrder(order) => {
+                let select =
+                    |id: i32| json!({"action": "set-default-sort-order", "sort-order-id": id});
+                if base.sort_orders().contains(order) {
+                    return vec![select(order.order_id)];
+                }
+                vec![json!({"action": "add-sort-order", "sort-order": order}), select(-1)]
+            }
             Self::SetProperties(values) => {
                 vec![json!({"action": "set-properties", "updates": values})]
             }
@@ -100,6 +115,9 @@ impl TableMetadata {
                 .refs
                 .iter()
                 .all(|(name, head)| name == MAIN_BRANCH || !ids.contains(&head.snapshot_id)),
+            Update::RemoveRef(name, id) => {
+                self.refs.get(name).is_some_and(|head| head.snapshot_id == *id)
+            }
             _ => true,
         };
         requirements.iter().all(|requirement| facts.contains(requirement))
@@ -120,6 +138,8 @@ impl TableMetadata {
                 Update::RemoveSnapshots(ids) => {
                     self.remove_snapshots(&ids.iter().copied().collect())
                 }
+                Update::RemoveRef(name, _) => drop(self.refs.remove(name)),
+                Update::SetSortOrder(order) => self.set_sort_order(order),
                 Update::SetProperties(values) => self.properties.extend(values.clone()),
             }
         }

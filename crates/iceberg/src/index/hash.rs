@@ -4,7 +4,10 @@ use twox_hash::XxHash3_128;
 
 use crate::data::Value;
 use crate::error::{Error, Result};
-use crate::format::{Field, Schema};
+use crate::format::{Field, Schema, Type};
+
+/// The folded hash of text beyond printable ASCII, which a collation may find equal to any other.
+pub(crate) const UNFOLDABLE: u128 = 0;
 
 /// The columns that identify a row: the key, or all columns of a table without one.
 #[derive(Clone)]
@@ -14,6 +17,8 @@ pub(crate) struct Identity {
     /// The position of each of `fields` in a whole row.
     pub(crate) columns: Vec<usize>,
     pub(crate) is_key: bool,
+    /// Whether texts that differ only in case or trailing spaces get the same hash.
+    is_folded: bool,
     buffer: Vec<u8>,
 }
 
@@ -27,7 +32,15 @@ impl Identity {
             .collect();
         columns.sort_by_key(|column| schema.fields[*column].id);
         let fields = columns.iter().map(|column| schema.fields[*column].clone()).collect();
-        Ok(Self { fields, columns, is_key: !key.is_empty(), buffer: Vec::new() })
+        Ok(Self { fields, columns, is_key: !key.is_empty(), is_folded: false, buffer: Vec::new() })
+    }
+
+    /// Returns an identity that also finds the texts which a database's collation may find equal.
+    pub(crate) fn folded(&self) -> Self {
+        Self {
+            is_folded: self.fields.iter().any(|field| field.kind == Type::String),
+            ..self.clone()
+        }
     }
 
     /// Omits the columns whose values `row` lacks.
@@ -36,7 +49,7 @@ impl Identity {
             .filter(|(column, _)| row[**column] != Value::Unchanged)
             .map(|(column, field)| (*column, field.clone()))
             .unzip();
-        Self { fields, columns, is_key: false, buffer: Vec::new() }
+        Self { fields, columns, is_key: false, is_folded: false, buffer: Vec::new() }
     }
 
     /// Returns true if both identify every row in the same way.
@@ -47,12 +60,28 @@ impl Identity {
 
     /// Hashes the identifying columns of a whole row.
     pub(crate) fn hash_row(&mut self, row: &[Value]) -> u128 {
+        if self.is_folded {
+            let values: Vec<_> = self.columns.iter().map(|column| row[*column].clone()).collect();
+            return self.hash_values(&values);
+        }
         hash(&mut self.buffer, self.columns.iter().map(|column| &row[*column]))
     }
 
     /// Hashes values that are in the order of `fields`.
     pub(crate) fn hash_values(&mut self, values: &[Value]) -> u128 {
-        hash(&mut self.buffer, values.iter())
+        if !self.is_folded {
+            return hash(&mut self.buffer, values.iter());
+        }
+        let fold = |(value, field): (&Value, &Field)| match (value, &field.kind) {
+            (Value::Bytes(text), Type::String) => {
+                let is_printable = text.iter().all(|byte| matches!(byte, b' '..=b'~'));
+                is_printable
+                    .then(|| Value::Bytes(text.trim_ascii_end().to_ascii_lowercase().into()))
+            }
+            _ => Some(value.clone()),
+        };
+        let folded: Option<Vec<_>> = values.iter().zip(&self.fields).map(fold).collect();
+        folded.map_or(UNFOLDABLE, |folded| hash(&mut self.buffer, folded.iter()))
     }
 }
 

@@ -1,9 +1,12 @@
 //! An immutable sequence of entries, sorted by hash.
 
+use std::fs::File;
 use std::io::{BufWriter, IntoInnerError, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tempfile::{SpooledData, SpooledTempFile};
 use twox_hash::XxHash3_128;
@@ -47,7 +50,7 @@ impl Entry {
     }
 }
 
-/// A copy of a run in the table's storage.
+/// A copy of a run in the table's storage, or in the server's cache.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StoredRun {
     pub(crate) path: String,
@@ -187,6 +190,24 @@ impl Run {
             return Ok(stored.clone());
         }
         let mut writer = storage.create(&path)?;
+        let checksum = self.copy_to(&mut writer)?;
+        writer.finish()?;
+        Ok(self.stored.insert(StoredRun { path, checksum }).clone())
+    }
+
+    /// Copies the run to a local folder, unless it has a copy there. The copy is not synced, because
+    /// its checksum reveals a loss.
+    pub(crate) fn save(&mut self, folder: &Path) -> Result<StoredRun> {
+        if let Some(stored) = self.stored.as_ref().filter(|it| folder.join(&it.path).exists()) {
+            return Ok(stored.clone());
+        }
+        let path = format!("{}.run", uuid::Uuid::new_v4());
+        let checksum = self.copy_to(&mut File::create_new(folder.join(&path))?)?;
+        Ok(self.stored.insert(StoredRun { path, checksum }).clone())
+    }
+
+    /// Writes all entries, and returns their checksum.
+    fn copy_to(&self, writer: &mut impl Write) -> Result<u32> {
         let mut checksum = 0;
         let mut entries = Vec::new();
         for start in (0..self.count).step_by(SCAN_ENTRIES) {
@@ -194,25 +215,53 @@ impl Run {
             checksum = entries.iter().fold(checksum, add_to_checksum);
             writer.write_all(entries.as_flattened())?;
         }
-        writer.finish()?;
-        Ok(self.stored.insert(StoredRun { path, checksum }).clone())
+        Ok(checksum)
     }
 
     pub(crate) fn download(storage: &Storage, stored: &StoredRun, folder: &Path) -> Result<Self> {
         let reader = storage.open(&stored.path)?;
-        let mut writer = RunWriter::new(folder, reader.size() as usize / ENTRY_BYTES);
+        let run =
+            Self::copy_from(stored, reader.size(), |range| reader.read_range(range), folder, Some)?;
+        Ok(Self { stored: Some(stored.clone()), ..run })
+    }
+
+    /// Reads a saved run. `translate` replaces or omits each value.
+    pub(crate) fn load(
+        stored: &StoredRun,
+        folder: &Path,
+        translate: impl Fn(u64) -> Option<u64>,
+    ) -> Result<Self> {
+        let file = File::open(folder.join(&stored.path))?;
+        let read = |range: Range<u64>| {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            file.read_exact_at(&mut bytes, range.start)?;
+            Ok(bytes.into())
+        };
+        Self::copy_from(stored, file.metadata()?.len(), read, folder, translate)
+    }
+
+    fn copy_from(
+        stored: &StoredRun,
+        size: u64,
+        read: impl Fn(Range<u64>) -> Result<Bytes>,
+        folder: &Path,
+        translate: impl Fn(u64) -> Option<u64>,
+    ) -> Result<Self> {
+        let mut writer = RunWriter::new(folder, size as usize / ENTRY_BYTES);
         let mut checksum = 0;
         let step = DOWNLOAD_ENTRIES * ENTRY_BYTES;
-        for start in (0..reader.size()).step_by(step) {
-            let bytes = reader.read_range(start..reader.size().min(start + step as u64))?;
+        for start in (0..size).step_by(step) {
+            let bytes = read(start..size.min(start + step as u64))?;
             let (entries, _) = bytes.as_chunks();
             checksum = entries.iter().fold(checksum, add_to_checksum);
-            entries.iter().try_for_each(|entry| writer.push(Entry::decode(entry)))?;
+            for Entry { hash, value } in entries.iter().map(Entry::decode) {
+                translate(value).map_or(Ok(()), |value| writer.push(Entry { hash, value }))?;
+            }
         }
         if checksum != stored.checksum {
             return Err(Error::Invalid(format!("{} has a wrong checksum", stored.path)));
         }
-        Ok(Self { stored: Some(stored.clone()), ..writer.finish()? })
+        writer.finish()
     }
 }
 

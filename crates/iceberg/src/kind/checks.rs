@@ -1,10 +1,11 @@
 //! Checks the source and the existing tables before a pipeline starts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_connector::qualified_name;
+use highwater_connector::{name_part, qualified_name};
+use highwater_control::connector::is_set;
 use highwater_control::error::CommandError;
-use highwater_control::kind::rejected;
+use highwater_control::kind::{Draft, rejected};
 use highwater_control::operator::Operator;
 use highwater_control::remedy::Remedy;
 use highwater_control::selection::qualified;
@@ -14,34 +15,99 @@ use highwater_verify::{Database, Engine, Listed};
 use serde_json::Value;
 
 use super::lake::{LakeReader, NAMESPACE};
+use crate::settings::{DEFAULT_DECIMAL, STRING_COLUMNS, column_key, table_key};
 
 const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
 
-const GENERATED_COLUMNS: &str = "\
-    SELECT nspname, relname, attname
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE attgenerated <> '' AND NOT attisdropped AND NOT relispartition ORDER BY 1, 2, 3";
+pub(super) const PUBLISH_GENERATED: &str = "publish.generated.columns";
 
-/// Warns of PostgreSQL's generated columns. Unlike a database, an Iceberg table cannot compute them.
-pub(super) async fn warn_of_generated_columns(
+/// Conditions on `pg_attribute`.
+pub(super) const PUBLISHABLE: &str =
+    "attgenerated = 's' AND current_setting('server_version_num')::int >= 180000";
+const UNBOUNDED: &str = "atttypid = 'money'::regtype OR atttypid = 'numeric'::regtype AND (atttypmod < 0 OR (atttypmod - 4) >> 16 > 38)";
+
+/// Returns the table and the name of each column of a PostgreSQL source that meets a condition.
+pub(super) async fn columns_where(
+    source: &mut Database,
+    condition: &str,
+) -> Result<Vec<(String, String)>, CommandError> {
+    let query = format!(
+        "SELECT nspname, relname, attname
+         FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+         WHERE ({condition}) AND NOT attisdropped AND NOT relispartition ORDER BY 1, 2, 3"
+    );
+    let name = |row: &Vec<String>| {
+        let [schema, table, column] = &row[..] else { return None };
+        Some((qualified_name(schema, table), name_part(column).to_string()))
+    };
+    Ok(source.rows(&query).await?.iter().filter_map(name).collect())
+}
+
+/// Warns of PostgreSQL's generated columns, which an Iceberg table cannot compute, and of the numbers
+/// that become strings. The status names the latter for every source.
+pub(super) async fn warn_of_columns(
     operator: &dyn Operator,
     source: &mut Database,
-    tables: &[Listed],
+    draft: &Draft,
 ) -> Result<(), CommandError> {
     if source.engine != Engine::Postgres {
         return Ok(());
     }
-    let selected: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();
-    let name = |row: &Vec<String>| {
-        let [schema, table, column] = &row[..] else { return None };
-        selected.get(&qualified_name(schema, table)).map(|table| format!("{table}.{column}"))
+    let tables: BTreeSet<_> =
+        draft.tables.iter().flatten().map(|table| qualified(&table.name)).collect();
+    let selected = |columns: Vec<(String, String)>| -> Vec<_> {
+        columns
+            .into_iter()
+            .filter(|(table, _)| tables.contains(table))
+            .map(|(table, name)| format!("{table}.{name}"))
+            .collect()
     };
-    let columns: Vec<_> = source.rows(GENERATED_COLUMNS).await?.iter().filter_map(name).collect();
-    if !columns.is_empty() {
+    let is_published = is_set(&draft.source_config, PUBLISH_GENERATED, "true");
+    let omitted = format!("attgenerated <> '' AND NOT ({is_published} AND {PUBLISHABLE})");
+    let generated = selected(columns_where(source, &omitted).await?);
+    if !generated.is_empty() {
         operator.warn(&format!(
-            "these generated columns are not copied unless the publication includes them, which needs PostgreSQL 18: {}",
-            printable(columns.join(", ").as_bytes())
+            "these generated columns are not copied unless they are stored and the publication includes them, which needs PostgreSQL 18: {}",
+            printable(generated.join(", ").as_bytes())
         ));
+    }
+    let given = &draft.options.sink_settings;
+    if draft.stored_sink.is_some() || given.contains_key(DEFAULT_DECIMAL) {
+        return Ok(());
+    }
+    let strings = given.get(STRING_COLUMNS).map(plain).unwrap_or_default();
+    let mut numbers = selected(columns_where(source, UNBOUNDED).await?);
+    numbers.retain(|name| {
+        !given.contains_key(&column_key(name))
+            && !generated.contains(name)
+            && strings.split(',').all(|it| it.trim() != name)
+    });
+    if let Some(first) = numbers.first() {
+        let warning = format!(
+            "these numeric columns become strings: {}; choose a type with a sink setting such as {}=decimal(38,9), or with {DEFAULT_DECIMAL} before the tables are created",
+            numbers.join(", "),
+            column_key(first)
+        );
+        operator.warn(&printable(warning.as_bytes()));
+    }
+    Ok(())
+}
+
+/// Fails if two tables would have the same copy.
+pub(super) fn refuse_collisions(lake: &LakeReader, tables: &[Listed]) -> Result<(), CommandError> {
+    let mut sources = BTreeMap::new();
+    for source in
+        tables.iter().filter(|table| table.ancestors.is_empty()).map(|table| qualified(&table.name))
+    {
+        let copy = lake.copy_name(&source);
+        if let Some(other) = sources.insert(copy.clone(), source.clone()) {
+            let what = format!("{other} and {source} would both become the Iceberg table {copy}");
+            let setting = format!("{}={}_2", table_key(&source, "name"), copy.table);
+            return Err(rejected(
+                &what,
+                format!("add --sink-set {}", shell_word(&printable(setting.as_bytes()))),
+            ));
+        }
     }
     Ok(())
 }

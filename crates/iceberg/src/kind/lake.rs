@@ -1,11 +1,12 @@
 //! The location of an `iceberg:` target, and the operator's own access to it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_connector::ConnectorError;
+use highwater_connector::{AllowedPaths, ConnectorError};
 use highwater_control::error::CommandError;
-use highwater_control::host::Host;
+use highwater_control::host::{ALLOWED_PATHS, Host};
 use highwater_control::kind::{Defect, Inventory, Settings};
 use highwater_control::operator::Operator;
 use highwater_control::selection::qualified;
@@ -15,7 +16,7 @@ use highwater_verify::{Cause, Error, StreamedColumn, StreamedTarget, TableName};
 use serde_json::{Map, Value};
 use tokio::task::block_in_place;
 
-use crate::{CommittedState, InspectedColumn, InspectedTable, Inspector, TargetUrl};
+use crate::{Allowed, CommittedState, InspectedColumn, InspectedTable, Inspector, TargetUrl};
 
 pub(super) const SCHEME: &str = "iceberg:";
 pub(super) const WAREHOUSE: &str = "iceberg.warehouse";
@@ -34,6 +35,13 @@ pub(super) struct LakeTarget {
     /// The URL, with the absolute path of a folder. It holds no secrets.
     pub(super) text: String,
     pub(super) url: TargetUrl,
+    /// The server's allow-lists, if the target is that of a stored sink.
+    allowed: Option<Allowed>,
+}
+
+pub(super) fn allowed_by(host: &Host) -> Allowed {
+    let check_url = Arc::clone(&host.check_url);
+    Allowed::new(host.allowed_paths.clone(), move |url| check_url(url.as_str()))
 }
 
 impl LakeTarget {
@@ -48,26 +56,15 @@ impl LakeTarget {
             Some(folder) => format!("{SCHEME}{}", folder.display()),
             None => text.to_owned(),
         };
-        Ok(Self { text, url })
+        Ok(Self { text, url, allowed: None })
     }
 
-    /// Returns the sink's Iceberg target. It may contact only the servers that the sink may.
+    /// Returns the sink's Iceberg target. It may use only the folders and servers that the sink may.
     pub(super) fn of_sink(sink: &str, resolved: &Settings, host: &Host) -> Self {
         let mut settings = resolved.clone();
         settings.insert("name".to_owned(), sink.to_owned());
-        let region = settings.get("iceberg.s3.region").map_or("", String::as_str);
-        let amazon = TargetUrl::parse(&format!("iceberg:s3://bucket?region={region}"));
-        let named = [
-            CATALOG_URI,
-            S3_ENDPOINT,
-            "iceberg.catalog.oauth2.uri",
-            "iceberg.s3.metadata.endpoint",
-        ];
-        let mut urls: Vec<_> = named.iter().filter_map(|key| settings.get(*key).cloned()).collect();
-        let is_allowed = |url: &String| (host.check_url)(url).is_ok();
-        // The worker has checked the named URLs, but the default endpoint is checked only when used.
-        urls.extend(amazon.unwrap_or_default().urls.into_iter().filter(is_allowed));
-        Self { text: String::new(), url: TargetUrl { settings, folders: Vec::new(), urls } }
+        let url = TargetUrl { settings, ..TargetUrl::default() };
+        Self { text: String::new(), url, allowed: Some(allowed_by(host)) }
     }
 
     /// Returns true if a sink's configuration names this target.
@@ -100,7 +97,17 @@ impl LakeTarget {
         }
         settings.extend(given.iter().map(text).filter(is_usable));
         settings.extend(self.url.settings.clone());
-        block_in_place(|| Inspector::open(&self.url, &settings)).map(LakeReader).map_err(unreadable)
+        let open = || match &self.allowed {
+            Some(allowed) => Inspector::open_within(allowed, &settings),
+            None if operator.is_local() => Inspector::open(&self.url, &settings),
+            // The server has validated these folders, and must read no others for a request.
+            None => {
+                let given = TargetUrl { settings: settings.clone(), ..self.url.clone() };
+                let paths = AllowedPaths::new(ALLOWED_PATHS, given.all_folders());
+                Inspector::open_within(&self.url.allowed(paths), &settings)
+            }
+        };
+        block_in_place(open).map(LakeReader).map_err(unreadable)
     }
 }
 
@@ -119,6 +126,10 @@ impl LakeReader {
 
     pub(super) const fn commit_interval(&self) -> Duration {
         self.0.commit_interval()
+    }
+
+    pub(super) fn pending_tables(&self) -> Result<Vec<String>, Error> {
+        block_in_place(|| self.0.pending_tables()).map_err(unreadable)
     }
 
     pub(super) fn state(&self) -> Result<CommittedState, Error> {

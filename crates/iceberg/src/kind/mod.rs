@@ -1,10 +1,12 @@
 //! Iceberg tables as the target of a pipeline.
 //!
 //! `lake` is the operator's own access to the tables. `replication` has the steps of `highwater
-//! replicate`, with `checks` before the start and `readers` for its summary. `verifier` compares.
+//! replicate`, with `checks` before the start and `readers` for its summary. `published` waits for
+//! held tables, and `verifier` compares.
 
 mod checks;
 mod lake;
+mod published;
 mod readers;
 mod replication;
 mod verifier;
@@ -21,10 +23,12 @@ use highwater_control::kind::{
 use highwater_control::operator::Operator;
 use tokio::runtime::Handle;
 
-use self::lake::{CATALOG_URI, LakeTarget, NAMESPACE, SCHEME, WAREHOUSE};
+use self::lake::{CATALOG_URI, LakeTarget, NAMESPACE, SCHEME, WAREHOUSE, allowed_by};
 use self::replication::IcebergTarget;
 use self::verifier::LakeVerifier;
-use crate::{Allowed, IcebergSink, TargetUrl};
+use crate::catalog::plain_name;
+use crate::settings::{NAME_MAPPING, table_key};
+use crate::{IcebergSink, TargetUrl};
 
 const CLASS: &str = "io.highwater.iceberg.IcebergSinkConnector";
 const SOURCE_SCHEMA: &str = "${source.schema}";
@@ -71,10 +75,8 @@ impl TargetKind for IcebergKind {
     }
 
     fn connector(&self, host: &Host) -> Option<Arc<dyn SinkConnector>> {
-        let check_url = Arc::clone(&host.check_url);
-        let allowed = Allowed::new(host.allowed_paths.clone(), move |url| check_url(url.as_str()));
         let server = host.clone();
-        let sink = IcebergSink::new(allowed)
+        let sink = IcebergSink::new(allowed_by(host))
             .with_cluster(move || Handle::current().block_on(server.cluster_id()));
         Some(Arc::new(match &host.cache {
             Some(folder) => sink.with_cache(folder.clone()),
@@ -113,14 +115,16 @@ impl TargetKind for IcebergKind {
 
     fn copy_name(&self, naming: &Naming<'_>, table: &str, _topic: &str) -> Option<String> {
         let mut parts = name_parts(table);
-        let table = parts.pop()?;
+        let table = literal_setting(naming.shown, &table_key(table, "name")).or(parts.pop())?;
         let namespace = match setting(naming.shown, NAMESPACE) {
             "" => SOURCE_SCHEMA,
             given => given,
         };
         let is_known = !namespace.replace(SOURCE_SCHEMA, "").contains("${");
         let namespace = namespace.replace(SOURCE_SCHEMA, &parts.join("_"));
-        is_known.then(|| dotted(vec![namespace, table]))
+        let lowers = setting(naming.shown, NAME_MAPPING).eq_ignore_ascii_case("lower");
+        let names = [namespace, table].map(|name| if lowers { plain_name(&name) } else { name });
+        is_known.then(|| dotted(names.into()))
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_control::connector::{is_history, is_set};
-use highwater_control::endpoint::Endpoint;
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_control::host::{ALLOWED_PATHS, Permission};
 use highwater_control::kind::{
@@ -18,20 +18,29 @@ use highwater_control::selection::qualified;
 use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
 use highwater_control::text::{plain, segment, shell_word};
-use highwater_verify::{Engine, Listed, TableName};
+use highwater_verify::{Database, Engine, Listed, TableName};
 use http::Method;
 use rustix::fs::{Access, access};
 use serde_json::{Map, Value};
 
-use super::checks::{refuse_foreign_tables, refuse_other_cluster, warn_of_generated_columns};
+use super::checks::{
+    PUBLISH_GENERATED, PUBLISHABLE, columns_where, refuse_collisions, refuse_foreign_tables,
+    refuse_other_cluster, warn_of_columns,
+};
 use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, WAREHOUSE};
+use super::published::Published;
 use super::verifier::LakeVerifier;
 use super::{CLASS, readers};
+use crate::catalog::{HEADERS, ROLE_KEYS, SIGV4_SERVICE};
+use crate::settings::{ERASURE_AGE, FAILURE_SCOPE, NAME_MAPPING};
 
 const VIA_ROOT: &str = "publish.via.partition.root";
 
-/// The settings with which the server may reach a target that this command cannot.
-const SERVER_ACCESS_KEYS: [&str; 2] = ["iceberg.s3.metadata.endpoint", "iceberg.tls.ca"];
+/// The settings, besides a role, with which the server may reach a target that this command cannot.
+const SERVER_ACCESS_KEYS: [&str; 2] = [HEADERS, "iceberg.tls.ca"];
+
+/// The settings of a new pipeline that would change the behaviour of a stored sink.
+const NEW_DEFAULTS: [(&str, &str); 2] = [(ERASURE_AGE, "604800000"), (FAILURE_SCOPE, "table")];
 
 const S3_LOGIN_KEYS: [&str; 3] =
     ["iceberg.s3.access.key.id", "iceberg.s3.secret.access.key", "iceberg.s3.session.token"];
@@ -61,7 +70,7 @@ impl Target for IcebergTarget {
 
     fn permissions(&self) -> Vec<Permission> {
         let url = &self.target.url;
-        let folders = url.folders.iter().cloned().map(Permission::Folder);
+        let folders = url.all_folders().map(Permission::Folder);
         let secrets =
             url.environment().into_iter().map(|secret| Permission::Variable(secret.variable));
         folders.chain(url.urls.iter().cloned().map(Permission::Url)).chain(secrets).collect()
@@ -97,27 +106,41 @@ impl Target for IcebergTarget {
         draft: &Draft,
     ) -> Result<Map<String, Value>, CommandError> {
         let mut settings = draft.settings_for_names()?;
-        if draft.stored_source.is_none()
-            && !draft.source_given.contains_key(VIA_ROOT)
-            && draft.source.as_ref().is_some_and(|source| source.engine == Engine::Postgres)
-        {
-            settings.insert(VIA_ROOT.to_owned(), "true".into());
+        let new_source = draft.source.as_ref().filter(|_| draft.stored_source.is_none());
+        if let Some(source) = new_source.filter(|source| source.engine == Engine::Postgres) {
+            let mut wanted = vec![VIA_ROOT];
+            // A later step reports a failed login, or asks for the password.
+            if let Ok(mut session) =
+                Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await
+                && !columns_where(&mut session, PUBLISHABLE).await?.is_empty()
+            {
+                wanted.push(PUBLISH_GENERATED);
+            }
+            wanted.retain(|key| !draft.source_given.contains_key(*key));
+            settings.extend(wanted.into_iter().map(|key| (key.to_owned(), "true".into())));
         }
         Ok(settings)
     }
 
     async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
-        match (draft.select_tables(api).await?, &draft.tables) {
-            (Some(mut source), Some(tables)) => {
-                warn_of_generated_columns(api.operator(), &mut source, tables).await
-            }
-            _ => Ok(()),
+        match draft.select_tables(api).await? {
+            Some(mut source) => warn_of_columns(api.operator(), &mut source, draft).await,
+            None => Ok(()),
         }
     }
 
     fn sink_config(&self, operator: &dyn Operator, draft: &Draft) -> Result<Value, CommandError> {
         let mut config = draft.sink_config_for(self, CLASS, self.target.url.settings.clone())?;
         self.add_secrets(operator, draft, &mut config);
+        if draft.stored_sink.is_none() {
+            let is_amazon =
+                config.get(SIGV4_SERVICE).is_some_and(|it| it == "glue" || it == "s3tables");
+            for (key, value) in
+                NEW_DEFAULTS.into_iter().chain(is_amazon.then_some((NAME_MAPPING, "lower")))
+            {
+                config.entry(key).or_insert_with(|| value.into());
+            }
+        }
         Ok(config.into())
     }
 
@@ -132,6 +155,7 @@ impl Target for IcebergTarget {
         self.lake = self.open(api.operator(), draft)?;
         let Some(lake) = &self.lake else { return Ok(()) };
         refuse_other_cluster(api, lake, &draft.sink_config).await?;
+        refuse_collisions(lake, draft.tables.as_deref().unwrap_or_default())?;
         match (&draft.tables, &draft.stored_sink) {
             (Some(tables), None) => refuse_foreign_tables(lake, &draft.sink, tables),
             _ => Ok(()),
@@ -162,7 +186,8 @@ impl Target for IcebergTarget {
     }
 
     fn verify_flags(&self, sink: &Value) -> Option<String> {
-        let keys = [NAMESPACE, UNFIT_VALUES].into_iter().filter(|key| !sink[key].is_null());
+        let keys =
+            [NAMESPACE, NAME_MAPPING, UNFIT_VALUES].into_iter().filter(|key| !sink[key].is_null());
         let flag =
             |key| format!(" --sink-set {}", shell_word(&format!("{key}={}", plain(&sink[key]))));
         (!is_history(sink)).then(|| keys.map(flag).collect())
@@ -170,7 +195,12 @@ impl Target for IcebergTarget {
 
     fn copies<'a>(&'a mut self, draft: &'a Draft) -> Box<dyn TargetCheck + 'a> {
         let inventory = self.lake.as_ref().map(|lake| lake as &dyn Inventory);
-        Box::new(Refill::new(inventory, &draft.source_config, &draft.sink_config))
+        Box::new(Published {
+            refill: Refill::new(inventory, &draft.source_config, &draft.sink_config),
+            lake: self.lake.as_ref(),
+            sink_config: &draft.sink_config,
+            waited: Duration::ZERO,
+        })
     }
 }
 
@@ -265,7 +295,7 @@ impl IcebergTarget {
             })
         });
         let is_server_only = has_own_login
-            || SERVER_ACCESS_KEYS.iter().any(|key| !sink[key].is_null())
+            || SERVER_ACCESS_KEYS.iter().chain(&ROLE_KEYS).any(|key| !sink[key].is_null())
             || !draft.is_foreground && self.target.url.urls.is_empty();
         match opened {
             Ok(lake) => Ok(Some(lake)),

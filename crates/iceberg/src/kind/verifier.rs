@@ -1,6 +1,6 @@
 //! Compares a source with Iceberg tables.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use highwater_control::connector::{Connector, is_history, is_set};
@@ -14,7 +14,11 @@ use highwater_verify::{CopyOptions, RowTarget};
 use serde_json::{Map, Value};
 
 use super::lake::{LakeReader, LakeTarget, NAMESPACE, UNFIT_VALUES};
+use super::published::POLL_INTERVAL;
 use crate::Inspector;
+
+/// The time for which a comparison waits for held tables, which follow their last record closely.
+const PUBLICATION_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct LakeVerifier {
     target: LakeTarget,
@@ -41,7 +45,7 @@ impl LakeVerifier {
     }
 
     /// Opens the tables, and adds the sink's conversions to `options`.
-    fn open(
+    async fn open(
         &self,
         operator: &dyn Operator,
         sink: Option<&Connector>,
@@ -55,6 +59,12 @@ impl LakeVerifier {
                 .remedy("verify a target whose sink has write.mode=mirror"));
         }
         let lake = self.target.open(operator, &sink, &self.given)?;
+        let began = Instant::now();
+        while began.elapsed() < PUBLICATION_WAIT
+            && lake.pending_tables().is_ok_and(|it| !it.is_empty())
+        {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         options.has_null_for_unfit = is_set(&sink, UNFIT_VALUES, "null");
         Ok(lake)
     }
@@ -86,7 +96,7 @@ impl Verifier for LakeVerifier {
         mut source: SourceTables<'_>,
         sink: Option<&Connector>,
     ) -> Result<Comparison, CommandError> {
-        let lake = self.open(operator, sink, &mut source.options)?;
+        let lake = self.open(operator, sink, &mut source.options).await?;
         source.compare_streamed(operator, &lake, lake.commit_interval()).await
     }
 
@@ -96,7 +106,7 @@ impl Verifier for LakeVerifier {
         mut source: SourceRows<'_>,
         sink: Option<&Connector>,
     ) -> Result<Comparison, CommandError> {
-        let lake = self.open(operator, sink, &mut source.options)?;
+        let lake = self.open(operator, sink, &mut source.options).await?;
         source.compare(operator, RowTarget::Streamed(&lake), Some(lake.commit_interval())).await
     }
 }

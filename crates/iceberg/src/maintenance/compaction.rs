@@ -7,9 +7,12 @@ const MIN_TIER_LENGTH: usize = 4;
 const TIER_GROWTH: u64 = 3;
 /// Smaller files count as this large, because opening them costs more than reading them.
 const SMALL_FILE_BYTES: u64 = 64 << 10;
+/// The limits up to which a tiny table is left alone, because a rewrite doubles a commit's requests.
+const TINY_MAX_FILES: usize = 4;
+const TINY_MAX_DELETED_ROWS: u64 = 32;
 const BUSY_MAX_SMALL_FILES: usize = 32;
 /// The work of one pass, in files of the target size. Changes wait while it runs.
-const FILES_PER_PASS: u64 = 4;
+pub(crate) const FILES_PER_PASS: u64 = 4;
 /// The share of deleted rows at which a file is rewritten.
 const BUSY_DELETED_PERCENT: u64 = 20;
 const IDLE_DELETED_PERCENT: u64 = 2;
@@ -73,8 +76,10 @@ pub(crate) fn plan_compaction(
     // In a tiny table, the footers of further files outweigh the rows.
     let is_tiny = files.iter().all(has_room)
         && files.iter().map(|file| file.bytes).sum::<u64>() < SMALL_FILE_BYTES.min(target_bytes);
-    if is_tiny && (files.len() > 2 || files.iter().any(|file| file.deleted_rows > 0)) {
-        return files.iter().map(|file| file.id).collect();
+    if is_tiny {
+        let deleted: u64 = files.iter().map(|file| file.deleted_rows).sum();
+        let is_due = files.len() > TINY_MAX_FILES || deleted > TINY_MAX_DELETED_ROWS;
+        return files.iter().filter(|_| is_due).map(|file| file.id).collect();
     }
     let threshold = match activity {
         Activity::Busy => BUSY_DELETED_PERCENT,

@@ -5,7 +5,9 @@ mod expiry;
 mod names;
 mod orphans;
 
-pub(crate) use compaction::{Activity, Candidate, max_file_rows, plan_compaction, tier_start};
-pub(crate) use expiry::{ancestry, plan_expiry};
+pub(crate) use compaction::{
+    Activity, Candidate, FILES_PER_PASS, max_file_rows, plan_compaction, tier_start,
+};
+pub(crate) use expiry::{Retention, ancestry, expired_refs, keeps_removed_files, plan_expiry};
 pub(crate) use names::FileNames;
 pub(crate) use orphans::References;

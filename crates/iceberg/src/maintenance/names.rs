@@ -22,8 +22,8 @@ pub(crate) struct FileNames {
 impl FileNames {
     pub(crate) fn new(metadata: &TableMetadata, epoch: u64) -> Self {
         Self {
-            data_folder: metadata.path("data"),
-            metadata_folder: metadata.path("metadata"),
+            data_folder: metadata.folder("data"),
+            metadata_folder: metadata.folder("metadata"),
             table: XxHash3_128::oneshot(metadata.table_uuid.as_bytes()) as u64,
             epoch,
         }
@@ -47,6 +47,10 @@ impl FileNames {
         format!("{}/hw-{}-{}.keys.stats", self.metadata_folder, self.epoch, self.new_id())
     }
 
+    pub(crate) fn draft(&self) -> String {
+        format!("{}/hw-{}-{}.draft.stats", self.metadata_folder, self.epoch, self.new_id())
+    }
+
     fn new_id(&self) -> Uuid {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         Uuid::from_u64_pair(self.table, high ^ low)
@@ -57,7 +61,7 @@ impl FileNames {
         let (epoch, id) = if let Some(rest) = name.strip_prefix("hw-") {
             let (epoch, rest) = rest.split_once('-')?;
             let (id, suffix) = rest.split_at_checked(Hyphenated::LENGTH)?;
-            matches!(suffix, ".parquet" | ".deletes.parquet" | ".keys.stats")
+            matches!(suffix, ".parquet" | ".deletes.parquet" | ".keys.stats" | ".draft.stats")
                 .then_some((epoch, id))?
         } else if let Some(rest) = name.strip_prefix("snap-") {
             let (_snapshot_id, rest) = rest.strip_suffix(".avro")?.split_once('-')?;
@@ -85,7 +89,9 @@ mod tests {
         };
         let own = names(1);
         let data = ["parquet", "deletes.parquet"].map(|extension| own.data(extension));
-        for path in data.into_iter().chain([own.manifest(), own.manifest_list(9), own.keys()]) {
+        for path in
+            data.into_iter().chain([own.manifest(), own.manifest_list(9), own.keys(), own.draft()])
+        {
             let name = path.trim_start_matches('/');
             assert_eq!(own.epoch_of(name), Some(7), "{name}");
             assert_eq!(names(2).epoch_of(name), None, "{name}");

@@ -1,5 +1,7 @@
 //! The sink's configuration keys, and the names of its tables.
 
+mod choices;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +12,9 @@ use highwater_connector::{Config, ConfigDef, ConfigKey, Problem, keys, name_part
 use highwater_destination::selection::{self, Selection};
 use twox_hash::XxHash3_128;
 
-use crate::catalog::{self, Allowed, TableName, Target};
+pub(crate) use self::choices::{Choices, DEFAULT_DECIMAL, TableChoice, column_key, table_key};
+use crate::catalog::{self, Allowed, TableName, Target, plain_name};
+use crate::maintenance::Retention;
 use crate::table::TableOptions;
 
 pub(crate) const NAMESPACE: &str = "iceberg.namespace";
@@ -19,6 +23,9 @@ pub(crate) const UNFIT_VALUES: &str = "iceberg.unfit.values";
 pub(crate) const TRUNCATE_TIMES: &str = "time.truncate.enabled";
 pub(crate) const REPLACED_CLUSTER: &str = "iceberg.replaced.cluster";
 pub(crate) const STATE_NAMESPACE: &str = "iceberg.state.namespace";
+pub(crate) const NAME_MAPPING: &str = "iceberg.name.mapping";
+pub(crate) const ERASURE_AGE: &str = "iceberg.erasure.max.age.ms";
+pub(crate) const FAILURE_SCOPE: &str = "iceberg.failure.scope";
 const WRITE_MODE: &str = "write.mode";
 const DELETE_MODE: &str = "iceberg.delete.mode";
 const INTERVAL: &str = "iceberg.commit.interval.ms";
@@ -37,6 +44,11 @@ const KEYS: &[ConfigKey] = &keys! {
     NAMESPACE: Text, Some(""), Medium;
     /// Namespace of the table that holds the connector's checkpoint.
     STATE_NAMESPACE: Text, Some("highwater"), Low;
+    /// `lower` reduces the names of namespaces and tables to `a-z`, `0-9` and `_`, and writes those
+    /// of columns in lower case. `exact` keeps the source's names.
+    NAME_MAPPING: Choice(&["exact", "lower"]), Some("exact"), Low;
+    /// What an error of one table stops. With `table`, which new pipelines set, the others continue.
+    FAILURE_SCOPE: Choice(&["task", "table"]), Some("task"), Low;
     /// Id of another cluster, whose connector of the same name wrote the tables. The sink takes
     /// them over, and the other connector stops.
     REPLACED_CLUSTER: Text, Some(""), Low;
@@ -61,15 +73,20 @@ const KEYS: &[ConfigKey] = &keys! {
     /// Size up to which data files are merged, in bytes.
     FILE_BYTES: Int { min: 1 << 16, max: 1 << 30 }, Some("134217728"), Low;
     /// Age after which an Iceberg snapshot expires. A query fails if its snapshot expires.
-    SNAPSHOT_AGE: Int { min: 0, max: 1 << 42 }, Some("3600000"), Low;
+    /// -1: the table's own retention, or else one hour.
+    SNAPSHOT_AGE: Int { min: -1, max: 1 << 42 }, Some("-1"), Low;
     /// Maximum number of Iceberg snapshots that a table keeps, apart from tags and branches.
-    SNAPSHOT_COUNT: Int { min: 1, max: 10_000 }, Some("100"), Low;
+    /// -1: the table's own retention, or else 100.
+    SNAPSHOT_COUNT: Int { min: -1, max: 10_000 }, Some("-1"), Low;
+    /// Longest time that a deleted row or a dropped column stays in a table's current files. New
+    /// pipelines set seven days. -1: no limit.
+    ERASURE_AGE: Int { min: -1, max: 1 << 42 }, Some("-1"), Low;
     /// The text that the source writes in place of an unchanged or unavailable value.
     PLACEHOLDER: Text, Some("__debezium_unavailable_value"), Low;
 };
 
 pub(crate) fn definition() -> ConfigDef {
-    ConfigDef::new([&catalog::keys(), KEYS, selection::KEYS].concat())
+    ConfigDef::new([&catalog::keys(), KEYS, choices::KEYS, selection::KEYS].concat())
 }
 
 /// The changes to values that the operator has allowed. The default allows none.
@@ -96,6 +113,10 @@ pub(crate) struct Settings {
     pub(crate) memory_bytes: usize,
     pub(crate) placeholder: String,
     pub(crate) table_options: TableOptions,
+    pub(crate) choices: Choices,
+    pub(crate) lowers_names: bool,
+    /// Whether the other tables continue after an error of one.
+    pub(crate) isolates_tables: bool,
     namespace: String,
     state_namespace: String,
 }
@@ -120,12 +141,20 @@ impl Settings {
                 format!("has {entry}, which is not SCHEMA.TABLE.COLUMN"),
             ));
         }
+        if config.int(SNAPSHOT_COUNT) == 0 {
+            return Err(Problem::new(SNAPSHOT_COUNT, "must be -1, or at least 1"));
+        }
+        let age = |key| (config.int(key) >= 0).then(|| config.millis(key));
+        let is_history = config.text(WRITE_MODE) == "history";
         let memory_bytes = config.int(MEMORY) as usize;
         Ok(Self {
             connector: config.connector().to_owned(),
             cluster: None,
             replaced_cluster: config.given(REPLACED_CLUSTER).map(str::to_owned),
-            is_history: config.text(WRITE_MODE) == "history",
+            is_history,
+            choices: Choices::read(config)?,
+            lowers_names: config.text(NAME_MAPPING) == "lower",
+            isolates_tables: config.text(FAILURE_SCOPE) == "table",
             interval: match config.int(INTERVAL) {
                 0.. => config.millis(INTERVAL),
                 _ => Duration::from_secs(if target.is_local() { 10 } else { 60 }),
@@ -142,8 +171,12 @@ impl Settings {
                 rewrite_files: config.text(DELETE_MODE) == "rewrite",
                 target_file_bytes: config.int(FILE_BYTES) as u64,
                 buffer_bytes: memory_bytes / 2,
-                max_snapshots: config.int(SNAPSHOT_COUNT) as usize,
-                max_snapshot_age: config.millis(SNAPSHOT_AGE),
+                retention: Retention {
+                    max_age: age(SNAPSHOT_AGE),
+                    max_count: config.int(SNAPSHOT_COUNT).try_into().ok(),
+                    ..Retention::default()
+                },
+                erasure_age: age(ERASURE_AGE).filter(|_| !is_history),
                 ..TableOptions::new(cache.to_owned())
             },
             namespace: namespace.to_owned(),
@@ -156,7 +189,18 @@ impl Settings {
     pub(crate) fn table_name(&self, source: &str) -> TableName {
         let mut parts = name_parts(source);
         let name = parts.pop().unwrap_or_default();
-        TableName { namespace: self.namespace.replace(SOURCE_SCHEMA, &parts.join("_")), name }
+        let chosen = self.choices.tables.get(source).and_then(|choice| choice.name.as_ref());
+        self.mapped(
+            &self.namespace.replace(SOURCE_SCHEMA, &parts.join("_")),
+            chosen.unwrap_or(&name),
+        )
+    }
+
+    fn mapped(&self, namespace: &str, name: &str) -> TableName {
+        match self.lowers_names {
+            true => TableName::new(plain_name(namespace), plain_name(name)),
+            false => TableName::new(namespace, name),
+        }
     }
 
     /// Returns the table that holds the checkpoint. Its name is valid in every catalog, and a hash
@@ -165,6 +209,6 @@ impl Settings {
         let plain = self.connector.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
         let hash = XxHash3_128::oneshot(self.connector.as_bytes()) as u32;
         let name = format!("{:.64}_{hash:08x}", plain.to_ascii_lowercase());
-        TableName { namespace: self.state_namespace.clone(), name }
+        self.mapped(&self.state_namespace, &name)
     }
 }

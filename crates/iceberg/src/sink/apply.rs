@@ -2,8 +2,10 @@
 //!
 //! The ledger follows every record, including those that a table has already committed.
 
+mod cascade;
 mod ddl;
 mod excluded;
+pub(super) mod inquiry;
 pub(super) mod servicenow;
 
 use std::collections::BTreeMap;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 
 use highwater_cdc::apply::{Descriptions, dialect_of, row_id};
 use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::defaults;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
     ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
@@ -18,6 +21,8 @@ use highwater_connector::{
 };
 use tokio::runtime::Handle;
 
+use self::cascade::{ParentRow, Waiting};
+use self::inquiry::Inquiry;
 use super::checkpoint::Defect;
 use super::errors::{Result, bad_record};
 use super::lake::Lake;
@@ -32,6 +37,8 @@ pub(super) struct Applier {
     descriptions: Descriptions,
     /// The layout of each table's last row.
     layouts: BTreeMap<String, Arc<Layout>>,
+    waiting: Option<Waiting>,
+    inquiry: Inquiry,
 }
 
 /// A record, its decoded form, and the qualified name of the table that it affects.
@@ -58,6 +65,8 @@ impl Applier {
             runtime,
             descriptions: Descriptions::default(),
             layouts: BTreeMap::new(),
+            waiting: None,
+            inquiry: Inquiry::default(),
         }
     }
 
@@ -68,10 +77,19 @@ impl Applier {
 
     pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {
         let change = event.qualified_table().map(|table| Change { record, event, table });
+        if !matches!(event.operation, Operation::Insert | Operation::Update | Operation::Delete) {
+            self.run_cascades()?;
+        }
+        let code = event.envelope.code.as_deref();
         match (event.operation, change) {
             // The snapshot that follows has the effect of those changes.
-            (Operation::Gap, _) if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) => {
-                Ok(())
+            (Operation::Gap, _) if code == Some(CHANGES_REPLACED) => {
+                change.map_or(Ok(()), |change| self.doubt(change))
+            }
+            (Operation::Gap, Some(change))
+                if code == Some(defaults::CODE) && !self.lake.settings.is_history =>
+            {
+                self.note_unfilled(change)
             }
             (Operation::Gap, _) => {
                 self.lake.counts.gaps += 1;
@@ -106,10 +124,38 @@ impl Applier {
         Ok(())
     }
 
+    /// Keeps a table's changes from readers until the source has checked the effect of this one.
+    fn doubt(&mut self, change: Change<'_>) -> Result<()> {
+        if let Some(mirror) = self.admit(change, None)? {
+            mirror.doubt(change.record.offset);
+        }
+        Ok(())
+    }
+
+    fn note_unfilled(&mut self, change: Change<'_>) -> Result<()> {
+        let entry = self.lake.state.ledger.tables.get_mut(change.table);
+        if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
+            entry.note(Defect::Unfilled, change.record.offset);
+        }
+        self.doubt(change)
+    }
+
     fn note_skipped(&mut self, record: &LogRecord, table: Option<&str>) {
         let ledger = &mut self.lake.state.ledger;
         match table {
-            Some(table) => ledger.entry(table).note(Defect::Skipped, record.offset),
+            Some(table) => {
+                ledger.entry(table).note(Defect::Skipped, record.offset);
+                // The record's foreign key actions are skipped with it.
+                for key in
+                    self.layouts.get(table).iter().flat_map(|it| &it.description.identity.cascades)
+                {
+                    let children = ledger
+                        .tables
+                        .values_mut()
+                        .filter(|it| it.table_id.as_ref() == Some(&key.table_id));
+                    children.for_each(|child| child.note(Defect::Cascade, record.offset));
+                }
+            }
             None => ledger.note_all(Defect::Skipped, record.offset),
         }
     }
@@ -161,7 +207,19 @@ impl Applier {
 
     /// Opens or creates the table for a source table that is known to exist.
     fn register(&mut self, change: Change<'_>, layout: &Layout) -> Result<()> {
+        // After the remedy for a retyped partition column, earlier records recreate the old table.
+        if let Some(mirror) =
+            self.lake.mirrors.get(change.table).filter(|mirror| mirror.is_disposable)
+            && mirror.check_partitions(&mirror.plan(layout).schema).is_err()
+        {
+            self.lake.discard(change.table)?;
+            self.lake.state.ledger.entry(change.table).note(Defect::Lost, change.record.offset);
+        }
         self.lake.open(change.table, Some(layout))?;
+        if self.lake.mirrors.get(change.table).is_some_and(|it| it.checkpoint.doubt == Some(-1)) {
+            // Only a barrier after the table's first record covers its first snapshot.
+            self.doubt(change)?;
+        }
         let entry = self.lake.state.ledger.entry(change.table);
         entry.table_id.clone_from(&layout.description.identity.id);
         entry.is_split = false;
@@ -182,7 +240,7 @@ impl Applier {
             return Ok(None);
         }
         if let Some(layout) = layout
-            && mirror.follow(layout, change.event.hw.generation)?
+            && mirror.follow(layout, change.event.hw.generation, change.record.offset)?
         {
             // A snapshot that has delivered no row yet still supplies all values.
             let offset = mirror.empty_snapshot.map_or(change.record.offset, |begin| begin - 1);
@@ -195,25 +253,17 @@ impl Applier {
         let Change { record, event, .. } = change;
         let layout = self.layout_of_row(change)?;
         let rows = layout.read(event, &self.lake.settings.placeholder)?;
-        if !layout.description.identity.cascades.is_empty()
-            && record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER)
-        {
-            for key in layout.cascades(&rows) {
-                let entries = self.lake.state.ledger.tables.values_mut();
-                entries
-                    .filter(|entry| entry.table_id.as_ref() == Some(&key.table_id))
-                    .for_each(|child| child.note(Defect::Cascade, record.offset));
-            }
-        }
-        match self.admit(change, Some(&layout))? {
-            Some(mirror) if mirror.checkpoint.is_history => {
-                mirror.append(Some(&layout), record, event, rows)?
-            }
-            Some(mirror) => mirror.write(&layout, event, rows)?,
-            None => return Ok(()),
-        }
-        self.lake.counts.rows += 1;
-        Ok(())
+        self.run_cascades_before(change, &layout)?;
+        let cascades = layout.cascades(&rows)
+            && record.headers.iter().all(|(name, _)| name != NO_CASCADE_HEADER);
+        let parent = cascades.then(|| ParentRow::of(&layout, &rows, record.offset)).flatten();
+        let written =
+            self.admit(change, Some(&layout))?.map(|mirror| match mirror.checkpoint.is_history {
+                true => mirror.append(Some(&layout), record, event, rows),
+                false => mirror.write(&layout, event, rows),
+            });
+        self.lake.counts.rows += u64::from(written.transpose()?.is_some());
+        parent.map_or(Ok(()), |parent| self.queue_cascade(layout, parent))
     }
 
     /// Opens the table of a record without rows. Such a record can have an outdated description,
@@ -248,8 +298,16 @@ impl Applier {
     fn begin_snapshot(&mut self, change: Change<'_>) -> Result<()> {
         self.open_for_mark(change)?;
         self.lake.state.ledger.entry(change.table).snapshot_from = Some(change.record.offset);
-        let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
-        let Some(mirror) = mirror else { return Ok(()) };
+        let Some(mirror) = self.admit(change, None)? else { return Ok(()) };
+        mirror.read_time_us = change.event.commit_time_us();
+        // A first copy ends with this snapshot, while a barrier would wait for all tables.
+        if mirror.checkpoint.is_copying {
+            mirror.checkpoint.doubt = None;
+        }
+        if mirror.checkpoint.is_history {
+            return Ok(());
+        }
+        mirror.is_migrating = true;
         mirror.writer.begin_snapshot()?;
         mirror.empty_snapshot = Some(change.record.offset);
         Ok(())
@@ -258,19 +316,24 @@ impl Applier {
     fn end_snapshot(&mut self, change: Change<'_>) -> Result<()> {
         self.open_for_mark(change)?;
         let is_new = self.admit(change, None)?.is_some();
-        let (Lake { state, mirrors, counts, .. }, offset) = (&mut self.lake, change.record.offset);
+        let (Lake { state, mirrors, .. }, offset) = (&mut self.lake, change.record.offset);
         let entry = state.ledger.entry(change.table);
         let Some(mirror) = mirrors.get_mut(change.table).filter(|_| is_new) else {
             entry.end_snapshot(offset);
             return Ok(());
         };
-        mirror.settle(entry, offset, counts)?;
+        mirror.settle(entry, offset)?;
+        mirror.is_disposable = false;
+        let begin = entry.snapshot_from;
         mirror.empty_snapshot = None;
         // Without a key, the old version of a changed row would remain beside the new one.
         if !entry.end_snapshot(offset) && !mirror.writer.key().is_empty() {
             mirror.writer.cancel_snapshot()?;
         } else if matches!(mirror.writer.end_snapshot()?, SnapshotEnd::KeysLost) {
             entry.note(Defect::Skipped, offset);
+        } else if mirror.checkpoint.doubt < begin && mirror.writer.has_rows() {
+            // An empty snapshot proves nothing, because it also precedes a table that takes the name.
+            mirror.checkpoint.doubt = None;
         }
         Ok(())
     }

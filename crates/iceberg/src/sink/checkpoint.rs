@@ -10,6 +10,7 @@ use super::evolve::Mapping;
 use crate::catalog::LoadedTable;
 use crate::error::{Error, Result};
 use crate::format::Properties;
+use crate::table::Incidents;
 
 const VERSION: u32 = 1;
 
@@ -55,6 +56,7 @@ pub(super) enum Defect {
     Skipped,
     Cascade,
     MissedChange,
+    ChangedOutside,
 }
 
 impl Defect {
@@ -67,6 +69,7 @@ impl Defect {
             Self::Cascade => {
                 "may lack the effects of foreign key actions, which the source does not log"
             }
+            Self::ChangedOutside => "has rows that another writer has changed",
             Self::MissedChange => "has changes that could not be applied completely",
         }
     }
@@ -99,6 +102,18 @@ pub(super) struct Checkpoint {
     pub(super) has_rows: bool,
     /// A copy of the ledger's defects, in case the ledger's commit fails.
     pub(super) defects: Defects,
+    /// Whether the first copy is unfinished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_copying: bool,
+    /// The offset of the last change after which the source may still decide to read the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) doubt: Option<i64>,
+    /// The writer's incidents that have become defects.
+    #[serde(default, skip_serializing_if = "Incidents::is_empty")]
+    pub(super) incidents: Incidents,
+    /// The table name in the settings that shaped the table at its creation, and their text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) choice: Option<(String, String)>,
 }
 
 impl Stored for Checkpoint {

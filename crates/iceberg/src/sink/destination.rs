@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use highwater_connector::TopicPartition;
+use highwater_connector::{ConnectorError, TopicPartition};
 use highwater_destination::{Destination, Entry, Round, Traffic, Written};
 use tokio::sync::oneshot;
 
@@ -82,18 +82,36 @@ impl Destination for LakeDestination {
         self.run(move |writer| writer.commit(&applied, omissions)).await
     }
 
+    async fn fail(&mut self, error: ConnectorError) -> ConnectorError {
+        let cause = error.clone();
+        let _ = self
+            .run(move |writer| {
+                writer.fail(&cause);
+                Ok(())
+            })
+            .await;
+        error
+    }
+
     async fn maintain(&mut self) -> Result<()> {
         self.run(Writer::maintain).await
     }
 
     async fn check(&mut self, round: &mut Round, traffic: Traffic) -> Result<()> {
+        if let Some(next_offset) = round.checkpoints()[&self.partition].next_offset
+            && !round.is_open()
+            && self.run(move |writer| writer.has_news(next_offset)).await?
+        {
+            round.note_change();
+            round.allow_early_commit();
+        }
         let pause = CHECK_INTERVAL.max(self.check_cost * CHECK_PAUSE_FACTOR);
         if self.checked.elapsed() < self.commit_interval.max(pause) {
             return Ok(());
         }
         let began = Instant::now();
-        let marks = round.checkpoints()[&self.partition].marks.clone();
-        if self.run(move |writer| writer.check(&marks, traffic == Traffic::CaughtUp)).await? {
+        let applied = round.checkpoints()[&self.partition].clone();
+        if self.run(move |writer| writer.check(&applied, traffic == Traffic::CaughtUp)).await? {
             round.note_change();
         }
         self.checked = Instant::now();

@@ -1,12 +1,13 @@
 //! The errors of the sink task.
 
 use highwater_cdc::apply::PositionLost;
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_destination::ErrorCodes;
 
 use crate::catalog::TableName;
-use crate::settings::{NAMESPACE, REPLACED_CLUSTER, SOURCE_SCHEMA, STATE_NAMESPACE};
+use crate::error::{INVALID, REJECTED, ROLLED_BACK, UNAVAILABLE};
+use crate::settings::{NAMESPACE, REPLACED_CLUSTER, SOURCE_SCHEMA, STATE_NAMESPACE, table_key};
 
 pub(super) type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 
@@ -60,4 +61,22 @@ pub(super) fn other_cluster(table: &TableName, own: &str, other: &str) -> Connec
 pub(super) fn not_a_trail(what: String) -> ConnectorError {
     let remedy = "set topics to the trail of one database source that has no converters, and remove the sink's transforms";
     stop(NOT_A_TRAIL, what, remedy.to_owned())
+}
+
+/// Returns true if an error can have its cause in one table.
+pub(super) fn concerns_table(error: &ConnectorError) -> bool {
+    [RECORD, TAKEN, INVALID, REJECTED, UNAVAILABLE, ROLLED_BACK].contains(&error.code)
+}
+
+/// Returns the error for a partition column that loses its field, after which many readers could
+/// not open the table.
+pub(super) fn partition_lost(source: &str, column: &str) -> ConnectorError {
+    let what = format!(
+        "the copy of {source} is partitioned by column {column}, which was dropped, excluded or retyped"
+    );
+    let remedy = format!(
+        "drop the Iceberg table, check {}, and run {RESTART}; then request a snapshot of {source}",
+        table_key(source, "partition.by")
+    );
+    stop(INVALID, what, remedy)
 }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS};
+use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS, SqlType};
 use highwater_connector::{Column, name_part};
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::value::{convert, iceberg_type, is_convertible};
 use crate::format::{Field, Schema, Type};
+use crate::settings::{Choices, Settings};
 use crate::table::Conversion;
 
 /// The stored link between a source table's columns and an Iceberg table's fields.
@@ -23,6 +24,14 @@ pub(super) struct Mapping {
 }
 
 impl Mapping {
+    /// Returns the field of the source's column with this id.
+    pub(super) fn field_of(&self, id: &str) -> Option<i32> {
+        self.columns
+            .iter()
+            .find(|column| column.id.as_deref() == Some(id))
+            .map(|column| column.field)
+    }
+
     /// Removes a column that is not in `key`, and returns the id of its field.
     pub(super) fn withhold(&mut self, column: &Column, key: &[i32]) -> Option<i32> {
         let id = column.id.clone()?;
@@ -37,13 +46,19 @@ impl Mapping {
 pub(super) struct MappedColumn {
     pub(super) name: String,
     id: Option<String>,
-    field: i32,
+    pub(super) field: i32,
     /// The column's first id, if the source has replaced it for lack of proof.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     former_id: Option<String>,
     /// The entry of `iceberg.string.columns` that matched the column, possibly under another name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) string_entry: Option<String>,
+    /// The name under which the column's decimal type is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) decimal_entry: Option<String>,
+    /// Whether it is a number whose declared type no Iceberg decimal covers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unbounded: bool,
 }
 
 /// A table's next schema. Its first fields are the source's columns, in order.
@@ -76,6 +91,8 @@ pub(super) struct Planner<'a> {
     pub(super) fields: &'a [Field],
     pub(super) mapping: &'a Mapping,
     pub(super) string_columns: &'a [String],
+    pub(super) choices: &'a Choices,
+    pub(super) lowers_names: bool,
     pub(super) is_history: bool,
 }
 
@@ -84,7 +101,25 @@ pub(super) fn string_entry(layout: &Layout, column: &str) -> String {
     format!("{}.{}", layout.description.table, name_part(column))
 }
 
-impl Planner<'_> {
+impl<'a> Planner<'a> {
+    pub(super) fn new(
+        layout: &'a Layout,
+        fields: &'a [Field],
+        mapping: &'a Mapping,
+        settings: &'a Settings,
+    ) -> Self {
+        let Settings { string_columns, choices, lowers_names, is_history, .. } = settings;
+        Self {
+            layout,
+            fields,
+            mapping,
+            string_columns,
+            choices,
+            lowers_names: *lowers_names,
+            is_history: *is_history,
+        }
+    }
+
     pub(super) fn plan(&self) -> Plan {
         let description = &self.layout.description;
         let mut plan = Plan {
@@ -156,25 +191,37 @@ impl Planner<'_> {
 
     fn add_column(&self, plan: &mut Plan, column: &Column) {
         let old = self.predecessor(column);
-        let entries = [
-            Some(string_entry(self.layout, &column.name)),
-            old.and_then(|old| old.string_entry.clone()),
-        ];
-        let string_entry =
-            entries.into_iter().flatten().find(|entry| self.string_columns.contains(entry));
-        let kind = match string_entry {
-            Some(_) => Type::String,
-            None => iceberg_type(ColumnType::of(self.layout.dialect, column).kind, column.key),
-        };
+        let present = old.and_then(|old| self.fields.iter().find(|field| field.id == old.field));
+        let entries =
+            |earlier| [string_entry(self.layout, &column.name)].into_iter().chain(earlier);
+        let source = ColumnType::of(self.layout.dialect, column).kind;
+        let mut kind = iceberg_type(source, column.key);
+        let is_unbounded = kind == Type::String
+            && (matches!(source, SqlType::Decimal(_)) || column.source_type == "money");
+        let was_unbounded = old.is_some_and(|old| old.is_unbounded);
+        let decimal_entry = entries(old.and_then(|old| old.decimal_entry.clone()))
+            .find(|entry| is_unbounded && self.choices.decimals.contains_key(entry));
+        let string_entry = entries(old.and_then(|old| old.string_entry.clone()))
+            .find(|entry| self.string_columns.contains(entry));
+        if string_entry.is_some() {
+            kind = Type::String;
+        } else if is_unbounded {
+            let chosen = decimal_entry.as_ref().and_then(|entry| self.choices.decimals.get(entry));
+            // The default never changes the type that such a column already has.
+            let kept =
+                present.map(|field| &field.kind).filter(|it| was_unbounded || **it == Type::String);
+            kind =
+                chosen.or(kept).or(self.choices.default_decimal.as_ref()).cloned().unwrap_or(kind);
+        }
+        // A chosen scale has added zeros that the source's text lacks.
+        let may_convert = !(self.is_history || was_unbounded && kind == Type::String);
         let is_key = column.key && !self.is_history;
         let may_require = is_key && !column.nullable && !matches!(kind, Type::Float | Type::Double);
-        let mut field = match old
-            .and_then(|old| self.fields.iter().find(|field| field.id == old.field))
-        {
+        let mut field = match present {
             Some(field) if field.kind.widens_to(&kind) => Field { kind, ..field.clone() },
             Some(field) if kind != Type::Float && kind.widens_to(&field.kind) => field.clone(),
             Some(field)
-                if is_convertible(&field.kind, &kind, self.layout.dialect) && !self.is_history =>
+                if is_convertible(&field.kind, &kind, self.layout.dialect) && may_convert =>
             {
                 plan.replace(field, kind)
             }
@@ -187,7 +234,8 @@ impl Planner<'_> {
                 Field::new(plan.mapping.last_field, &column.name, kind, self.fields.is_empty())
             }
         };
-        field.name.clone_from(&column.name);
+        field.name =
+            if self.lowers_names { column.name.to_lowercase() } else { column.name.clone() };
         field.required &= may_require;
         let first_id = old
             .filter(|_| self.is_same_table())
@@ -198,6 +246,8 @@ impl Planner<'_> {
             field: field.id,
             former_id: first_id.filter(|id| column.id.as_ref() != Some(id)).cloned(),
             string_entry,
+            decimal_entry,
+            is_unbounded,
         });
         plan.key.extend(is_key.then_some(field.id));
         plan.schema.fields.push(field);

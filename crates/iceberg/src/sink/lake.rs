@@ -1,26 +1,27 @@
-//! Opens, creates and commits the tables of one connector.
+//! Opens the tables of one connector. `creation` designs new ones, `rounds` commits and maintains
+//! them, and `recovery` handles their failures.
+
+mod creation;
+mod recovery;
+mod rounds;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use highwater_cdc::apply::Applied;
 use highwater_connector::Parent;
 use highwater_connector::remedy::{Action, RESTART};
 
+use self::recovery::Stop;
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, TAKEN, other_cluster, stop};
-use super::evolve::{Mapping, Planner};
 use super::layout::Layout;
 use super::ledger::Entry;
 use super::mirror::Mirror;
 use super::state::State;
 use super::status::Counts;
 use crate::catalog::{Catalog, LoadedTable};
-use crate::settings::{NAMESPACE, SOURCE_SCHEMA, Settings};
-use crate::table::TableWriter;
-
-/// The number of tables that one call of [`Lake::check`] loads.
-const CHECKED_AT_ONCE: usize = 10;
+use crate::settings::{NAMESPACE, SOURCE_SCHEMA, Settings, table_key};
+use crate::table::{TableWriter, remove_unused_indexes};
 
 pub(super) struct Lake {
     pub(super) settings: Arc<Settings>,
@@ -28,6 +29,8 @@ pub(super) struct Lake {
     /// The open tables, by their qualified names in the source.
     pub(super) mirrors: BTreeMap<String, Mirror>,
     pub(super) counts: Counts,
+    /// The tables that this task no longer writes.
+    pub(super) stopped: BTreeMap<String, Stop>,
     catalog: Arc<dyn Catalog>,
     /// The index of the next table to check.
     next_check: usize,
@@ -42,6 +45,7 @@ impl Lake {
             state,
             mirrors: BTreeMap::new(),
             counts: Counts::default(),
+            stopped: BTreeMap::new(),
             catalog,
             next_check: 0,
         })
@@ -50,9 +54,17 @@ impl Lake {
     /// Opens the ledger's tables, which reveals those that are gone, and fences the previous task.
     pub(super) fn claim(&mut self) -> Result<()> {
         self.state.commit()?;
-        let tables = self.state.ledger.tables.iter().filter(|(_, entry)| !entry.is_removed);
+        let tables = self
+            .state
+            .ledger
+            .tables
+            .iter()
+            .filter(|(_, it)| !it.is_removed || it.pending_since_ms.is_some());
         for source in tables.map(|(source, _)| source.clone()).collect::<Vec<_>>() {
-            self.open(&source, None)?;
+            self.open(&source, None).or_else(|error| self.stop_table(&source, error))?;
+        }
+        if let Some(folder) = &self.settings.table_options.index_folder {
+            remove_unused_indexes(folder);
         }
         let has_defects = self.state.ledger.tables.values().any(|entry| entry.defect().is_some());
         if has_defects { self.state.commit() } else { Ok(()) }
@@ -60,10 +72,12 @@ impl Lake {
 
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.
     pub(super) fn open(&mut self, source: &str, layout: Option<&Layout>) -> Result<()> {
-        if self.mirrors.contains_key(source) {
+        if self.mirrors.contains_key(source) || self.stopped.contains_key(source) {
             return Ok(());
         }
-        let table = match (self.catalog.load(&self.settings.table_name(source))?, layout) {
+        let found = self.catalog.load(&self.settings.table_name(source))?;
+        let is_new = found.is_none();
+        let table = match (found, layout) {
             (None, Some(layout)) => Some(self.create(source, layout)?),
             (table, _) => table,
         };
@@ -74,6 +88,7 @@ impl Lake {
         if checkpoint.pass != ledger.pass {
             checkpoint.pass.clone_from(&ledger.pass);
             checkpoint.next_offset = 0;
+            checkpoint.doubt = checkpoint.doubt.map(|_| -1);
             checkpoint.defects.values_mut().for_each(|offset| *offset = -1);
             // The state table was lost or is outdated, so the table may receive its changes a second time.
             if checkpoint.has_rows && ledger.entry(source).commits < checkpoint.commits {
@@ -93,40 +108,36 @@ impl Lake {
             checkpoint.defects.iter().for_each(|(defect, offset)| entry.note(*defect, *offset));
         }
         entry.commits = checkpoint.commits;
-        let Some(table) = table else { return Ok(()) };
+        let Some(table) = table else {
+            entry.pending_since_ms = None;
+            return Ok(());
+        };
         let writer = TableWriter::open(
             Arc::clone(&self.catalog),
             table,
             self.settings.table_options.clone(),
         )?;
-        self.mirrors
-            .insert(source.to_owned(), Mirror::new(writer, checkpoint, Arc::clone(&self.settings)));
+        // A draft that was lost has taken its fields with it, and is reported as such.
+        let lacks_field =
+            checkpoint.mapping.columns.iter().any(|it| writer.schema().field(it.field).is_none());
+        if lacks_field && !writer.has_draft() {
+            entry.note(Defect::ChangedOutside, last_offset);
+        }
+        let mut mirror = Mirror::new(writer, checkpoint, Arc::clone(&self.settings));
+        mirror.is_disposable =
+            is_new && entry.defects.contains_key(&Defect::Lost) && !self.settings.is_history;
+        mirror.note_incidents(entry, last_offset);
+        mirror.note_pending(entry);
+        self.mirrors.insert(source.to_owned(), mirror);
         Ok(())
     }
 
-    fn create(&self, source: &str, layout: &Layout) -> Result<LoadedTable> {
-        let Settings { connector, string_columns, is_history, .. } = &*self.settings;
-        let plan = Planner {
-            layout,
-            fields: &[],
-            mapping: &Mapping::default(),
-            string_columns,
-            is_history: *is_history,
-        }
-        .plan();
-        let checkpoint = Checkpoint {
-            connector: connector.clone(),
-            cluster: self.state.ledger.clusters.last().cloned(),
-            source: source.to_owned(),
-            is_history: *is_history,
-            mapping: plan.mapping,
-            ..Checkpoint::default()
-        };
-        Ok(self.catalog.create(
-            &self.settings.table_name(source),
-            &plan.schema,
-            &checkpoint.properties()?,
-        )?)
+    /// Drops a table whose rows are of no use.
+    pub(super) fn discard(&mut self, source: &str) -> Result<()> {
+        self.state.confirm(&*self.catalog, &self.settings)?;
+        self.catalog.drop_table(&self.settings.table_name(source))?;
+        self.mirrors.remove(source);
+        Ok(())
     }
 
     /// Reads a table's checkpoint. Fails unless this connector created the table for `source`.
@@ -137,7 +148,18 @@ impl Lake {
             Some(other) if other.connector != self.settings.connector => {
                 format!("connector {} writes it", other.connector)
             }
-            Some(other) if other.source != source => format!("it is the copy of {}", other.source),
+            Some(other) if other.source != source => {
+                let what = format!(
+                    "table {} cannot be the copy of {source}, because it is the copy of {}",
+                    table.name, other.source
+                );
+                let rename =
+                    Action::set(&table_key(source, "name"), format!("{}_2", table.name.name));
+                let remedy = format!(
+                    "give it another name: {rename}; or drop that table, and run {RESTART}"
+                );
+                return Err(stop(TAKEN, what, remedy));
+            }
             Some(other) if other.is_history != self.settings.is_history => {
                 "it was created with another write.mode".to_owned()
             }
@@ -168,9 +190,7 @@ impl Lake {
             if checkpoint.has_rows || checkpoint.mapping.table_id != root.id {
                 return Ok(());
             }
-            self.state.confirm(&*self.catalog, &self.settings)?;
-            self.catalog.drop_table(&self.settings.table_name(&root.table))?;
-            self.mirrors.remove(&root.table);
+            self.discard(&root.table)?;
         }
         *self.state.ledger.entry(&root.table) = Entry {
             table_id: root.id.clone(),
@@ -179,74 +199,5 @@ impl Lake {
             ..Entry::default()
         };
         Ok(())
-    }
-
-    /// Writes the largest buffers to files until the rest fits into the memory budget.
-    pub(super) fn limit_memory(&mut self) -> Result<()> {
-        let mut total: usize =
-            self.mirrors.values().map(|mirror| mirror.writer.buffered_bytes()).sum();
-        while total > self.settings.memory_bytes {
-            let writers = self.mirrors.values_mut().map(|mirror| &mut mirror.writer);
-            let Some(largest) = writers.max_by_key(|writer| writer.buffered_bytes()) else { break };
-            total = total.saturating_sub(largest.buffered_bytes());
-            largest.flush()?;
-        }
-        Ok(())
-    }
-
-    /// Commits each changed table, and then the ledger. Calls `step` after each table.
-    pub(super) fn commit(
-        &mut self,
-        applied: &Applied,
-        newest_timestamp: i64,
-        step: impl Fn() -> Result<()>,
-    ) -> Result<()> {
-        // All tables were loaded before this check, so a later owner's commit causes a conflict.
-        self.state.confirm(&*self.catalog, &self.settings)?;
-        let next_offset = applied.next_offset.unwrap_or(0);
-        for (source, mirror) in self.mirrors.iter_mut().filter(|(_, mirror)| mirror.is_changed) {
-            let entry = self.state.ledger.entry(source);
-            mirror.settle(entry, next_offset - 1, &mut self.counts)?;
-            mirror.commit(entry, next_offset, newest_timestamp)?;
-            step()?;
-        }
-        self.state.ledger.set_applied(applied);
-        self.state.commit()
-    }
-
-    /// Compacts and cleans up between two rounds. Calls `step` before each table.
-    pub(super) fn maintain(&mut self, step: impl Fn() -> Result<()>) -> Result<()> {
-        for mirror in self.mirrors.values_mut() {
-            step()?;
-            mirror.writer.maintain()?;
-            self.counts.add(&mirror.writer.take_counts());
-        }
-        Ok(())
-    }
-
-    /// Checks that the target is reachable, and that the next few tables still have their commits.
-    pub(super) fn check(&mut self) -> Result<()> {
-        self.state.confirm(&*self.catalog, &self.settings)?;
-        if self.next_check >= self.mirrors.len() {
-            self.next_check = 0;
-        }
-        for mirror in self.mirrors.values_mut().skip(self.next_check).take(CHECKED_AT_ONCE) {
-            mirror.writer.refresh()?;
-        }
-        self.next_check += CHECKED_AT_ONCE;
-        Ok(())
-    }
-
-    /// Returns an entry of `iceberg.string.columns` that matches no column so far.
-    pub(super) fn unmatched_string_column(&self) -> Option<&String> {
-        let matches = |entry: &String| {
-            let mut columns =
-                self.mirrors.values().flat_map(|mirror| &mirror.checkpoint.mapping.columns);
-            columns.any(|column| column.string_entry.as_ref() == Some(entry))
-        };
-        self.settings
-            .string_columns
-            .iter()
-            .find(|entry| !self.mirrors.is_empty() && !matches(entry))
     }
 }

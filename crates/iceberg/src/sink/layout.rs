@@ -2,11 +2,9 @@
 
 use std::borrow::Cow;
 
-use highwater_cdc::apply::{self, Images, Members, ROW_ID, reached_keys, row_id, runs_action};
+use highwater_cdc::apply::{self, Images, Members, ROW_ID, row_id, runs_action};
 use highwater_cdc::decode::ChangeEvent;
-use highwater_connector::{
-    Cascade, CascadeColumn, Column, Dialect, TableDescription, TableIdentity,
-};
+use highwater_connector::{CascadeColumn, Column, Dialect, TableDescription, TableIdentity};
 use serde_json::value::RawValue;
 
 use super::errors::{Result, bad_record};
@@ -93,22 +91,15 @@ impl Layout {
         Ok(())
     }
 
-    /// Returns the foreign keys whose unlogged actions a change may have run.
-    pub(super) fn cascades(&self, rows: &Rows<'_>) -> Vec<&Cascade> {
+    /// Returns true if a change may have run a foreign key action that the source does not log.
+    pub(super) fn cascades(&self, rows: &Rows<'_>) -> bool {
         let TableDescription { identity, columns, .. } = &self.description;
-        let Some(old) = &rows.before else { return Vec::new() };
-        let keys: Vec<_> = identity.cascades.iter().collect();
+        let Some(old) = &rows.before else { return false };
         let index_of = |wanted: &CascadeColumn| {
             columns.iter().position(|column| column.id.as_ref() == Some(&wanted.id))
         };
-        let acts = |at: &usize| {
-            identity.id.as_ref() == Some(&keys[*at].parent_id)
-                && runs_action(keys[*at], old, rows.after.as_deref(), index_of)
-        };
-        (0..keys.len())
-            .filter(acts)
-            .flat_map(|first| reached_keys(&keys, first))
-            .map(|at| keys[at])
-            .collect()
+        let mut own =
+            identity.cascades.iter().filter(|key| identity.id.as_ref() == Some(&key.parent_id));
+        own.any(|key| runs_action(key, old, rows.after.as_deref(), index_of))
     }
 }

@@ -35,6 +35,12 @@ pub(crate) struct Ledger {
     /// The task's record of what its selection has left out, by table id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) omissions: BTreeMap<String, String>,
+    /// The time since which a stopped table has kept the ledger at its offset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stopped_since_ms: Option<i64>,
+    /// The source's commit time of the last applied change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) source_time_us: Option<i64>,
 }
 
 impl Stored for Ledger {
@@ -122,6 +128,9 @@ pub(crate) struct Entry {
     /// The offset at which the running snapshot began.
     pub(super) snapshot_from: Option<i64>,
     pub(super) defects: Defects,
+    /// The time since which readers have had an earlier version, or an unfinished first copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pending_since_ms: Option<i64>,
 }
 
 impl Entry {

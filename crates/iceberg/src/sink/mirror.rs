@@ -9,15 +9,26 @@ use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
 
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
-use super::errors::{Result, bad_record, position_lost};
-use super::evolve::{Planner, string_entry};
+use super::errors::{Result, bad_record, partition_lost, position_lost};
+use super::evolve::{Plan, Planner, string_entry};
 use super::layout::{Cell, Layout, Rows, is_excluded};
 use super::ledger::Entry;
+use super::publication::{Publication, Standing};
 use super::status::Counts;
 use super::value::{Unfit, parse};
 use crate::data::{Row, Value};
-use crate::settings::{STRING_COLUMNS, Settings, TRUNCATE_TIMES, UNFIT_VALUES};
-use crate::table::TableWriter;
+use crate::format::{Schema, now_ms};
+use crate::settings::{STRING_COLUMNS, Settings, TRUNCATE_TIMES, UNFIT_VALUES, column_key};
+use crate::table::{COMPLETE, TableWriter};
+
+/// The end of a round.
+#[derive(Clone, Copy)]
+pub(super) struct RoundEnd {
+    pub(super) next_offset: i64,
+    /// The highest timestamp of the records that were read.
+    pub(super) newest_timestamp: i64,
+    pub(super) source_time_us: Option<i64>,
+}
 
 pub(super) struct Mirror {
     pub(super) writer: TableWriter,
@@ -26,10 +37,18 @@ pub(super) struct Mirror {
     pub(super) is_changed: bool,
     /// The offset at which a snapshot began, until the next row is written.
     pub(super) empty_snapshot: Option<i64>,
+    /// Whether a migration or a snapshot has begun since the published version.
+    pub(super) is_migrating: bool,
+    /// Whether the source can replace the table's rows, so that missing values are worth waiting for.
+    pub(super) may_be_refilled: bool,
+    /// Whether this task has created the table in place of a dropped one, and no snapshot has filled it.
+    pub(super) is_disposable: bool,
+    /// The source's time at the start of the last snapshot.
+    pub(super) read_time_us: Option<i64>,
     /// The source table's version that the schema matches.
     layout: Option<Arc<Layout>>,
     settings: Arc<Settings>,
-    converted: u64,
+    pub(super) counts: Counts,
 }
 
 impl Mirror {
@@ -41,13 +60,17 @@ impl Mirror {
         checkpoint.mapping.last_field =
             checkpoint.mapping.last_field.max(writer.metadata().last_column_id);
         Self {
+            is_migrating: writer.has_draft(),
+            may_be_refilled: true,
+            is_disposable: false,
+            read_time_us: None,
             writer,
             checkpoint,
             is_changed: false,
             empty_snapshot: None,
             layout: None,
             settings,
-            converted: 0,
+            counts: Counts::default(),
         }
     }
 
@@ -65,25 +88,51 @@ impl Mirror {
         Ok(is_new)
     }
 
+    /// Keeps the change at `offset` from readers until the source has checked its effect.
+    pub(super) fn doubt(&mut self, offset: i64) {
+        if !self.checkpoint.is_history || self.checkpoint.is_copying {
+            self.checkpoint.doubt = self.checkpoint.doubt.max(Some(offset));
+            self.is_migrating = true;
+        }
+    }
+
+    pub(super) fn plan(&self, layout: &Layout) -> Plan {
+        Planner::new(layout, &self.writer.schema().fields, &self.checkpoint.mapping, &self.settings)
+            .plan()
+    }
+
+    /// Fails if `schema` lacks a field by which the table is partitioned.
+    pub(super) fn check_partitions(&self, schema: &Schema) -> Result<()> {
+        let (metadata, present) = (self.writer.metadata(), self.writer.schema());
+        let spec = metadata.spec(metadata.default_spec_id, present)?;
+        let mut columns = spec.fields.iter().filter_map(|field| present.field(field.source_id));
+        let lost = columns.find(|column| schema.field(column.id).is_none());
+        lost.map_or(Ok(()), |column| Err(partition_lost(&self.checkpoint.source, &column.name)))
+    }
+
     /// Changes the schema to match `layout`. Returns true if the existing rows need a snapshot.
-    pub(super) fn follow(&mut self, layout: &Arc<Layout>, generation: Generation) -> Result<bool> {
+    pub(super) fn follow(
+        &mut self,
+        layout: &Arc<Layout>,
+        generation: Generation,
+        offset: i64,
+    ) -> Result<bool> {
         if self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) {
             return Ok(false);
         }
+        let plan = self.plan(layout);
+        self.check_partitions(&plan.schema)?;
         let Checkpoint { mapping, is_history, has_rows, .. } = &self.checkpoint;
-        let plan = Planner {
-            layout,
-            fields: &self.writer.schema().fields,
-            mapping,
-            string_columns: &self.settings.string_columns,
-            is_history: *is_history,
-        }
-        .plan();
         // After an offset reset, a source gives new ids to tables that have not changed.
         let is_replaced = mapping.table_id.is_some()
             && mapping.table_id != plan.mapping.table_id
             && self.checkpoint.generation == Some(generation);
         let is_unfilled = *has_rows && !is_history && (plan.loses_values || is_replaced);
+        // A record does not say whether a new column has given the existing rows a value.
+        let has_new_field = plan.mapping.last_field > mapping.last_field;
+        if is_unfilled || *has_rows && (has_new_field || plan.key != self.writer.key()) {
+            self.doubt(offset);
+        }
         if plan.loses_key {
             self.truncate()?;
         }
@@ -108,6 +157,7 @@ impl Mirror {
         }
         let mut schema = self.writer.schema().clone();
         schema.fields.retain(|field| !fields.contains(&field.id));
+        self.check_partitions(&schema)?;
         self.writer.alter(schema, key, &[])?;
         self.layout = None;
         self.is_changed = true;
@@ -206,15 +256,19 @@ impl Mirror {
                 Cell::Missing if !is_key || self.settings.is_history => Ok(missing.clone()),
                 _ => return Err(bad_record(format!("key column {} has no value", field.name))),
             };
-            self.converted += u64::from(parsed.is_err());
+            self.counts.converted += u64::from(parsed.is_err());
             row.push(match parsed {
                 Ok(value) => value,
                 Err(Unfit::TooPrecise(micros)) if rules.truncates_times && !is_key => {
                     Value::Integer(micros)
                 }
-                Err(Unfit::OutOfRange) if rules.nulls_unfit && !is_key => Value::Null,
+                Err(Unfit::OutOfRange)
+                    if rules.nulls_unfit && !is_key && !self.has_too_many_digits(at, cell) =>
+                {
+                    Value::Null
+                }
                 Err(unfit) => {
-                    self.converted -= 1;
+                    self.counts.converted -= 1;
                     let key = key_text(&layout.names, &layout.key, cells);
                     let place = if key.is_empty() {
                         key
@@ -233,6 +287,12 @@ impl Mirror {
         Ok(row)
     }
 
+    /// Returns true for an ordinary number that only the chosen decimal type cannot hold.
+    fn has_too_many_digits(&self, column: usize, cell: &Cell<'_>) -> bool {
+        self.checkpoint.mapping.columns[column].is_unbounded
+            && matches!(cell, Cell::Text(text) if text.contains(|it: char| it.is_ascii_digit()))
+    }
+
     fn remedy(&self, layout: &Layout, column: usize, unfit: Unfit) -> String {
         let entries =
             [&self.settings.string_columns[..], &[string_entry(layout, &layout.names[column])]]
@@ -243,6 +303,10 @@ impl Mirror {
             layout.description.table,
         );
         match unfit {
+            _ if self.checkpoint.mapping.columns[column].is_unbounded => {
+                let key = column_key(&string_entry(layout, &layout.names[column]));
+                format!("set {key} to a decimal type with more digits; or {as_text}")
+            }
             _ if layout.key.contains(&column) => as_text,
             Unfit::TooPrecise(_) => format!(
                 "keep six fractional digits: {}; or {as_text}",
@@ -255,28 +319,70 @@ impl Mirror {
     }
 
     /// Writes the buffered changes, and reports those up to `offset` that did not find their rows.
-    pub(super) fn settle(
-        &mut self,
-        entry: &mut Entry,
-        offset: i64,
-        counts: &mut Counts,
-    ) -> Result<()> {
+    pub(super) fn settle(&mut self, entry: &mut Entry, offset: i64) -> Result<()> {
         self.writer.flush()?;
         let own = self.writer.take_counts();
         if own.rows_incomplete + own.rows_not_found > 0 {
             entry.note(Defect::MissedChange, offset);
         }
-        counts.add(&own);
-        counts.converted += std::mem::take(&mut self.converted);
+        self.counts.add(&own);
         Ok(())
     }
 
-    pub(super) fn commit(
-        &mut self,
-        entry: &mut Entry,
-        next_offset: i64,
-        newest_timestamp: i64,
-    ) -> Result<()> {
+    /// Turns the writer's new incidents into defects as of the record at `offset`.
+    pub(super) fn note_incidents(&mut self, entry: &mut Entry, offset: i64) {
+        let now = self.writer.incidents();
+        let known = std::mem::replace(&mut self.checkpoint.incidents, now);
+        let offset = offset.max(self.checkpoint.next_offset - 1);
+        // Deleting old entries is the usual way to limit a history, and no snapshot restores them.
+        if now.outside_changes > known.outside_changes && !self.checkpoint.is_history {
+            entry.note(Defect::ChangedOutside, offset);
+        }
+        if now.lost_drafts > known.lost_drafts {
+            entry.note(Defect::Unfilled, offset);
+            self.checkpoint.has_rows = true;
+        }
+    }
+
+    fn standing(&self, entry: &Entry, next_offset: i64) -> Standing {
+        let Checkpoint { is_history, is_copying, doubt, .. } = self.checkpoint;
+        let is_read = (is_copying || !is_history)
+            && (entry.snapshot_from.is_some() || self.writer.is_in_snapshot());
+        let awaits_read = self.may_be_refilled && entry.defects.contains_key(&Defect::Unfilled);
+        // The ledger does not know the later records that such a table has.
+        let is_ahead = self.checkpoint.next_offset > next_offset;
+        Standing {
+            has_earlier_version: self.is_migrating && !is_history && !is_copying,
+            is_unsettled: doubt.is_some()
+                || is_ahead
+                || !entry.is_removed && (is_read || awaits_read),
+            has_defect: entry.defect().is_some(),
+        }
+    }
+
+    /// Returns true if readers should get another version or mark, even without a new record.
+    pub(super) fn is_outdated(&self, entry: &Entry, next_offset: i64) -> bool {
+        let standing = self.standing(entry, next_offset);
+        let Some(mark) =
+            standing.publication().mark().filter(|_| self.checkpoint.next_offset <= next_offset)
+        else {
+            return false;
+        };
+        let has_mark =
+            self.writer.metadata().properties.get(COMPLETE).is_some_and(|own| own == mark);
+        let has_copied = self.checkpoint.is_copying && !standing.is_unsettled;
+        self.writer.has_draft() || !self.is_changed && (!has_mark || has_copied)
+    }
+
+    /// Records in the ledger whether readers are waiting for the table.
+    pub(super) fn note_pending(&self, entry: &mut Entry) {
+        let is_pending = self.writer.has_draft() || self.checkpoint.is_copying;
+        entry.pending_since_ms = is_pending.then(|| entry.pending_since_ms.unwrap_or_else(now_ms));
+    }
+
+    pub(super) fn commit(&mut self, entry: &mut Entry, end: RoundEnd) -> Result<()> {
+        let RoundEnd { next_offset, newest_timestamp, source_time_us } = end;
+        let standing = self.standing(entry, next_offset);
         let checkpoint = &mut self.checkpoint;
         // A dropped column can cause a commit while the table is still ahead of the ledger.
         if next_offset > checkpoint.next_offset {
@@ -285,8 +391,18 @@ impl Mirror {
         }
         checkpoint.commits += 1;
         checkpoint.defects.clone_from(&entry.defects);
-        self.writer.commit(checkpoint.properties()?)?;
+        checkpoint.is_copying &= standing.is_unsettled;
+        let mut properties = checkpoint.properties()?;
+        properties.extend(standing.publication().properties(source_time_us.max(self.read_time_us)));
+        self.is_migrating = standing.publication() == Publication::Hidden;
+        if self.is_migrating {
+            self.writer.commit_draft(properties)?;
+        } else {
+            self.writer.commit(properties)?;
+        }
         entry.commits = checkpoint.commits;
+        self.note_pending(entry);
+        self.note_incidents(entry, next_offset - 1);
         self.is_changed = false;
         Ok(())
     }

@@ -6,7 +6,8 @@
 //! offset, and each table skips the records that it has.
 //!
 //! `apply` decides the effect of a record, `layout` reads its rows, and `value` converts them.
-//! `mirror` writes one table, whose schema `evolve` plans. `lake` holds all of them.
+//! `mirror` writes one table, whose schema `evolve` plans. `lake` holds all of them. `publication`
+//! decides what readers see of a commit.
 
 mod apply;
 mod checkpoint;
@@ -18,6 +19,7 @@ mod layout;
 mod ledger;
 mod mirror;
 mod origin;
+mod publication;
 mod reader;
 mod state;
 mod status;

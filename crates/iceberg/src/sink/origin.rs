@@ -1,13 +1,15 @@
 //! The part of a table's checkpoint that matters to a reader.
 
+use std::collections::BTreeMap;
+
 use super::checkpoint::{Checkpoint, Stored as _};
 use crate::catalog::LoadedTable;
 use crate::error::Result;
 
 pub(crate) struct Origin {
     pub(crate) connector: String,
-    /// The source's names of the table's first fields.
-    pub(crate) columns: Vec<String>,
+    /// The source's names of the table's fields, by their ids.
+    pub(crate) columns: BTreeMap<i32, String>,
 }
 
 impl Origin {
@@ -15,7 +17,7 @@ impl Origin {
     pub(crate) fn of(table: &LoadedTable) -> Result<Option<Self>> {
         Ok(Checkpoint::read(table)?.map(|checkpoint| Self {
             connector: checkpoint.connector,
-            columns: checkpoint.mapping.columns.into_iter().map(|column| column.name).collect(),
+            columns: checkpoint.mapping.columns.into_iter().map(|it| (it.field, it.name)).collect(),
         }))
     }
 }

@@ -7,21 +7,26 @@ use uuid::Uuid;
 use super::checkpoint::Stored as _;
 use super::errors::{Result, interrupted, other_cluster};
 use super::ledger::Ledger;
+use super::publication::Publication;
 use crate::catalog::Catalog;
 use crate::error::Error;
-use crate::format::{Field, Properties, Schema, Type};
+use crate::format::{Design, Field, Properties, Schema, Type, now_ms};
 use crate::settings::Settings;
-use crate::table::{TableOptions, TableWriter};
+use crate::table::TableWriter;
 
 pub(super) struct State {
     pub(super) ledger: Ledger,
+    /// The ledger as of its last commit.
+    stored: Ledger,
+    is_frozen: bool,
     writer: TableWriter,
 }
 
 impl State {
     /// Loads or creates the table. The first [`Self::commit`] makes this task its owner.
     pub(super) fn open(catalog: &Arc<dyn Catalog>, settings: &Settings) -> Result<Self> {
-        let options = TableOptions { max_snapshots: 5, ..settings.table_options.clone() };
+        let mut options = settings.table_options.clone();
+        options.retention.max_count = Some(5);
         std::fs::create_dir_all(&options.scratch).map_err(|error| {
             Error::Unavailable(format!("cannot create {}: {error}", options.scratch.display()))
         })?;
@@ -31,7 +36,7 @@ impl State {
             None => {
                 let fields = vec![Field::new(1, "unused", Type::String, false)];
                 let schema = Schema { schema_id: 0, fields, identifier_field_ids: Vec::new() };
-                catalog.create(&name, &schema, &Properties::new())?
+                catalog.create(&name, &schema, &Design::default(), &Properties::new())?
             }
         };
         let mut ledger = Ledger::read(&table)?.unwrap_or_default();
@@ -51,13 +56,18 @@ impl State {
             ledger.begin_pass();
         }
         ledger.owner = Uuid::new_v4().simple().to_string();
-        Ok(Self { ledger, writer: TableWriter::open(Arc::clone(catalog), table, options)? })
+        Ok(Self {
+            stored: ledger.clone(),
+            is_frozen: false,
+            ledger,
+            writer: TableWriter::open(Arc::clone(catalog), table, options)?,
+        })
     }
 
     /// Fails unless the stored ledger is the one that this task last committed.
     pub(super) fn confirm(&self, catalog: &dyn Catalog, settings: &Settings) -> Result<()> {
         let is_own = |stored: Ledger| {
-            stored.owner == self.ledger.owner && stored.next_offset == self.ledger.next_offset
+            stored.owner == self.ledger.owner && stored.next_offset == self.stored.next_offset
         };
         if Ledger::load(catalog, settings)?.is_some_and(is_own) {
             return Ok(());
@@ -69,7 +79,40 @@ impl State {
     }
 
     pub(super) fn commit(&mut self) -> Result<()> {
-        self.writer.commit(self.ledger.properties()?)?;
+        if self.is_frozen {
+            return Ok(());
+        }
+        self.stored.clone_from(&self.ledger);
+        self.store()
+    }
+
+    /// Keeps the stored ledger at the last round that all tables have, so that the next task reads
+    /// from there. Returns the time since which it has been kept there.
+    pub(super) fn freeze(&mut self) -> Result<i64> {
+        let since = *self.stored.stopped_since_ms.get_or_insert_with(now_ms);
+        if !std::mem::replace(&mut self.is_frozen, true) {
+            self.store()?;
+        }
+        Ok(since)
+    }
+
+    /// Notes that the tables are past an earlier task's failure.
+    pub(super) fn forget_stop(&mut self) {
+        if !self.is_frozen {
+            self.ledger.stopped_since_ms = None;
+            self.stored.stopped_since_ms = None;
+        }
+    }
+
+    /// An idle table gets no commits, so this table's marks stand for all tables.
+    fn store(&mut self) -> Result<()> {
+        let mut entries = self.stored.tables.values();
+        let is_complete = self.stored.next_offset.is_some()
+            && entries.all(|entry| entry.defect().is_none() && entry.pending_since_ms.is_none());
+        let marks = if is_complete { Publication::Complete } else { Publication::Incomplete };
+        let mut properties = self.stored.properties()?;
+        properties.extend(marks.properties(self.stored.source_time_us));
+        self.writer.commit(properties)?;
         Ok(self.writer.maintain()?)
     }
 }

@@ -1,10 +1,20 @@
 //! The counters and warnings that the writer reports to its task.
 
+use std::collections::BTreeSet;
+
+use highwater_connector::{Fact, Retry, name_part};
 use highwater_destination::Reporter;
 
+use super::checkpoint::Defect;
 use super::lake::Lake;
-use crate::settings::STRING_COLUMNS;
+use crate::format::{Type, now_ms};
+use crate::settings::{DEFAULT_DECIMAL, ERASURE_AGE, STRING_COLUMNS, column_key, table_key};
 use crate::table;
+
+/// The time after which a table whose changes are hidden counts as incomplete.
+const MAX_HIDDEN_MS: i64 = 5 * 60_000;
+/// The number of columns, or of warnings of one kind, that the status lists.
+const MAX_LISTED: usize = 100;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
@@ -30,36 +40,162 @@ impl Counts {
 
 /// Publishes the numbers of a lake that has no uncommitted changes.
 pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
-    let (counts, ledger) = (lake.counts, &lake.state.ledger);
+    let departed = reporter.departed_tables();
+    let mut status = Status { facts: counters(lake), ..Status::default() };
+    status.add_stopped(lake);
+    status.add_defects(lake, &departed);
+    status.add_hidden(lake, &departed);
+    status.warnings.extend(idle_settings(lake).take(MAX_LISTED));
+    status.warnings.extend(erasure_warning(lake));
+    status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
+    let Status { mut facts, warnings, incomplete } = status;
+    facts.extend([
+        ("tables_incomplete", Vec::from_iter(incomplete).join(", ")),
+        ("warnings", warnings.join("\n")),
+    ]);
+    facts.retain(|(_, text)| !text.is_empty());
+    reporter.publish(lake.counts.rows, facts);
+}
+
+fn counters(lake: &Lake) -> Vec<Fact> {
+    let sum =
+        |count: fn(&Counts) -> u64| lake.mirrors.values().map(|mirror| count(&mirror.counts)).sum();
     let rare = [
-        ("rows_deleted_by_snapshots", counts.swept),
-        ("rows_incomplete", counts.incomplete),
-        ("rows_not_found", counts.not_found),
-        ("gaps", counts.gaps),
-        ("converted_values", counts.converted),
-        ("files_compacted", counts.compacted),
-        ("files_removed", counts.removed),
+        ("rows_deleted_by_snapshots", sum(|it| it.swept)),
+        ("rows_incomplete", sum(|it| it.incomplete)),
+        ("rows_not_found", sum(|it| it.not_found)),
+        ("gaps", lake.counts.gaps),
+        ("converted_values", sum(|it| it.converted)),
+        ("files_compacted", sum(|it| it.compacted)),
+        ("files_removed", sum(|it| it.removed)),
     ];
     let all = rare.into_iter().filter(|(_, count)| *count > 0);
-    let mut facts: Vec<_> = all.map(|(name, count)| (name, count.to_string())).collect();
-    let departed = reporter.departed_tables();
-    let updated = ledger.tables.iter().filter(|(name, _)| !departed.contains(*name));
-    let defects = updated.filter_map(|(name, entry)| Some((name.as_str(), entry.defect()?)));
-    let (names, causes): (Vec<_>, Vec<_>) = defects.unzip();
-    if let ([name, others @ ..], [cause, ..]) = (&names[..], &causes[..]) {
-        let others = match others.len() {
-            0 => String::new(),
-            count => format!(" ({count} more tables are incomplete)"),
-        };
-        let warning = format!(
-            "table {name} {cause}{others}; unless the source is reading it again, repair it with highwater snapshot"
-        );
-        facts.extend([("tables_incomplete", names.join(", ")), ("warnings", warning)]);
-    } else if let Some(entry) = lake.unmatched_string_column() {
-        facts.push((
-            "warnings",
-            format!("{entry} in {STRING_COLUMNS} has not matched a column of any record"),
-        ));
+    all.map(|(name, count)| (name, count.to_string())).collect()
+}
+
+fn and_others(count: usize, predicate: &str) -> String {
+    if count == 0 { String::new() } else { format!(" ({count} more tables {predicate})") }
+}
+
+#[derive(Default)]
+struct Status<'a> {
+    facts: Vec<Fact>,
+    warnings: Vec<String>,
+    incomplete: BTreeSet<&'a str>,
+}
+
+impl<'a> Status<'a> {
+    fn add_stopped(&mut self, lake: &'a Lake) {
+        let names: Vec<_> = lake.stopped.keys().map(String::as_str).collect();
+        self.facts.push(("tables_stopped", names.join(", ")));
+        self.incomplete.extend(names);
+        let mut errors = lake.stopped.iter().map(|(name, stop)| (name, &stop.error));
+        self.warnings.extend(errors.clone().take(MAX_LISTED).map(|(name, error)| {
+            format!("table {name} is stopped by {}: {}; {}", error.code, error.what, error.remedy)
+        }));
+        // A command that waits for the sink ends with these.
+        if let Some((name, error)) = errors.find(|(_, error)| error.retry == Retry::Never) {
+            let what = format!("table {name} is stopped by {}: {}", error.code, error.what);
+            self.facts.extend([("table_failure", what), ("table_remedy", error.remedy.clone())]);
+        }
     }
-    reporter.publish(counts.rows, facts);
+
+    fn add_defects(&mut self, lake: &'a Lake, departed: &BTreeSet<String>) {
+        let updated = lake.state.ledger.tables.iter().filter(|(name, _)| !departed.contains(*name));
+        let all: Vec<_> =
+            updated.filter_map(|(name, entry)| Some((name, entry, entry.defect()?))).collect();
+        let [(name, entry, cause), others @ ..] = &all[..] else { return };
+        let others = and_others(others.len(), "are incomplete");
+        let remedy = match entry.defects.contains_key(&Defect::ChangedOutside) {
+            true => "undo that with highwater pipeline repair, or with highwater snapshot",
+            false => "unless the source is reading it again, repair it with highwater snapshot",
+        };
+        self.warnings.push(format!("table {name} {cause}{others}; {remedy}"));
+        self.incomplete.extend(all.iter().map(|(name, ..)| name.as_str()));
+    }
+
+    fn add_hidden(&mut self, lake: &'a Lake, departed: &BTreeSet<String>) {
+        let (mut hidden, mut overdue) = (Vec::new(), Vec::new());
+        for (name, _, entry) in
+            lake.tables().filter(|(name, it, _)| it.writer.has_draft() && !departed.contains(*name))
+        {
+            hidden.push(name.as_str());
+            if entry
+                .pending_since_ms
+                .is_some_and(|since| now_ms().saturating_sub(since) > MAX_HIDDEN_MS)
+            {
+                overdue.push(name.as_str());
+            }
+        }
+        self.facts.push(("tables_held", hidden.join(", ")));
+        if let [name, others @ ..] = &overdue[..] {
+            self.warnings.push(format!(
+                "readers get an earlier version of table {name}{} until the source has checked or read it; \
+                 if the source runs and reads no table, run highwater snapshot",
+                and_others(others.len(), "are held")
+            ));
+        }
+        self.incomplete.extend(overdue);
+    }
+}
+
+/// Returns a warning for each setting of a table or a column that has had no effect so far (rule U5).
+fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
+    let checkpoints = || lake.mirrors.values().map(|mirror| &mirror.checkpoint);
+    let columns = move || checkpoints().flat_map(|checkpoint| &checkpoint.mapping.columns);
+    let strings = (lake.settings.string_columns.iter())
+        .filter(move |entry| columns().all(|column| column.string_entry.as_ref() != Some(entry)))
+        .map(|entry| format!("{entry} in {STRING_COLUMNS} has not matched a column of any record"));
+    let decimals = (lake.settings.choices.decimals.keys())
+        .filter(move |entry| columns().all(|column| column.decimal_entry.as_ref() != Some(entry)))
+        .map(|entry| {
+            format!("{} has not matched an unbounded number of any record", column_key(entry))
+        });
+    let tables = lake.settings.choices.tables.iter().filter_map(move |(table, choice)| {
+        let mut applied = checkpoints().filter_map(|checkpoint| checkpoint.choice.as_ref());
+        let problem = match lake.state.ledger.tables.contains_key(table) {
+            false => "has not matched the table of any record",
+            true if choice.text.is_empty()
+                || applied.any(|it| it.0 == *table && it.1 == choice.text) =>
+            {
+                return None;
+            }
+            true => "applies only at creation; drop the Iceberg table, and request a snapshot",
+        };
+        Some(format!("{} {problem}", table_key(table, "*")))
+    });
+    strings
+        .chain(decimals)
+        .chain(tables)
+        .filter(|_| !lake.mirrors.is_empty() && lake.stopped.is_empty())
+}
+
+fn erasure_warning(lake: &Lake) -> Option<String> {
+    let mut all =
+        lake.mirrors.iter().filter_map(|(name, it)| Some((name, it.writer.erasure_obstacle()?)));
+    let (name, cause) = all.next()?;
+    let others = and_others(all.count(), "keep them");
+    Some(format!(
+        "table {name} keeps deleted values beyond {ERASURE_AGE}, because {cause}{others}; change that, or the setting"
+    ))
+}
+
+fn numbers_as_strings(lake: &Lake) -> Option<String> {
+    let current = lake.tables().filter(|(.., entry)| !entry.is_removed);
+    let mut all = current.flat_map(|(table, mirror, _)| {
+        let is_string =
+            |id| mirror.writer.schema().field(id).is_some_and(|field| field.kind == Type::String);
+        (mirror.checkpoint.mapping.columns.iter())
+            .filter(move |column| {
+                column.is_unbounded && column.string_entry.is_none() && is_string(column.field)
+            })
+            .map(move |column| format!("{table}.{}", name_part(&column.name)))
+    });
+    let mut names: Vec<_> = all.by_ref().take(MAX_LISTED).collect();
+    let key = column_key(names.first()?);
+    names.extend(Some(all.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
+    Some(format!(
+        "{}; choose a type as in {key}=decimal(38,9), or {DEFAULT_DECIMAL} for new columns",
+        names.join(", ")
+    ))
 }

@@ -80,7 +80,7 @@ fn claim(
         ledger.begin_pass();
     }
     ledger.set_applied(&applied);
-    lake.claim().map(|()| lake)
+    lake.claim().inspect_err(|error| lake.reclaim(error)).map(|()| lake)
 }
 
 #[async_trait]

@@ -35,6 +35,10 @@ impl Folder {
 }
 
 impl Subject for Folder {
+    fn hides_snapshots(&self) -> bool {
+        true
+    }
+
     async fn reset(&mut self) {
         self.runs += 1;
         std::fs::create_dir(self.lake()).unwrap();

@@ -45,7 +45,8 @@ pub(super) fn parse(kind: &Type, source: Option<Dialect>, text: &str) -> Result<
         Type::Float => text.parse::<f32>().ok().map(|number| Value::Float(number.into())),
         Type::Double => text.parse().ok().map(Value::Float),
         Type::Decimal { precision, scale } => {
-            unscaled(text, *precision, *scale).map(Value::Decimal)
+            let read = |text: &str| unscaled(text, *precision, *scale);
+            read(text).or_else(|| read(&amount(text)?)).map(Value::Decimal)
         }
         Type::Date => days(text.as_bytes()).map(Value::Integer),
         Type::Timestamp | Type::Timestamptz => {
@@ -92,6 +93,14 @@ pub(crate) fn decimal_text(unscaled: i128, scale: usize) -> String {
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let sign = if unscaled < 0 { "-" } else { "" };
     format!("{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
+}
+
+/// Returns the number in PostgreSQL's `money`, as the C locale prints it. In other locales the
+/// separators are ambiguous.
+fn amount(text: &str) -> Option<String> {
+    let (sign, number) = text.split_once('$')?;
+    let has_cents = number.split_once('.')?.1.len() == 2;
+    (has_cents && matches!(sign, "" | "-")).then(|| format!("{sign}{}", number.replace(',', "")))
 }
 
 fn unscaled(text: &str, precision: u32, scale: u32) -> Option<i128> {
@@ -169,7 +178,7 @@ mod tests {
     fn a_value_is_never_rounded_or_wrapped() {
         for (kind, texts) in [
             (Type::Int, &["2147483648", "1.5", ""][..]),
-            (MONEY, &["100", "0.001", "NaN", "1e2000000000"]),
+            (MONEY, &["100", "0.001", "NaN", "1e2000000000", "$1.000", "$1,00"]),
             (Type::Date, &["infinity", "0000-00-00", "2023-02-29", "0044-03-15 BC", "10000-01-01"]),
             (
                 Type::Timestamptz,
@@ -184,6 +193,7 @@ mod tests {
         assert_eq!(timestamp(b"1969-12-31 23:59:59.9999999"), Some(Err(Unfit::TooPrecise(-1))));
         assert_eq!(timestamp(b"1969-12-31 23:59:59.9999990"), Some(Ok(-1)));
         assert_eq!(unscaled("0.000", 2, 2), Some(0));
+        assert_eq!(amount("-$1,234.50").unwrap(), "-1234.50");
     }
 
     proptest! {

@@ -1,10 +1,13 @@
 //! Writes batches to the lake, and commits it. Every call blocks.
 
+use std::time::Duration;
+
 use highwater_cdc::apply::{Applied, is_source_envelope};
-use highwater_cdc::decode::{ChangeEvent, DedupState, Operation, hw_header, stated_format};
-use highwater_connector::{Hw, LogRecord, qualified_name};
+use highwater_cdc::decode::{ChangeEvent, Operation, hw_header, stated_format};
+use highwater_connector::{ConnectorError, Hw, LogRecord, qualified_name};
 use highwater_destination::{Entry, Reporter, Written};
 
+use super::apply::inquiry::BARRIER_WAIT;
 use super::apply::{Applier, servicenow};
 use super::errors::{RECORD, Result, bad_record, not_a_trail};
 use super::reader::Item;
@@ -56,12 +59,14 @@ impl Writer {
                 if let written @ Written::Until(_) =
                     self.apply(record, hw, &mut has_snapshot_end)?
                 {
+                    self.applier.run_cascades()?;
                     entries.truncate(at);
                     return Ok(Outcome { entries, written, has_snapshot_end });
                 }
             }
             self.newest_timestamp = self.newest_timestamp.max(record.timestamp);
         }
+        self.applier.run_cascades()?;
         self.applier.lake.limit_memory()?;
         Ok(Outcome { entries, written: Written::All, has_snapshot_end })
     }
@@ -103,18 +108,45 @@ impl Writer {
             return Err(foreign());
         }
         self.is_trail = true;
-        match self.applier.apply(record, &event) {
-            Err(error) if error.code == RECORD => {
-                if let Err(error) = self.applier.reject(record, event.qualified_table(), error) {
-                    // A bad record changes no row, so the earlier ones can still commit.
-                    return Ok(Written::Until(error));
-                }
-            }
-            outcome => outcome?,
+        if let Err(error) = self.applier.apply(record, &event)
+            && let written @ Written::Until(_) = self.handle(error, record, &event)?
+        {
+            return Ok(written);
+        }
+        // The time of a snapshot's row says nothing about the other tables.
+        if let Some(time) = event.hw.commit_time_us.filter(|_| event.hw.lane.is_some()) {
+            self.applier.lake.state.ledger.source_time_us = Some(time);
         }
         *has_snapshot_end |= event.operation == Operation::SnapshotEnd;
         *hw = Some(event.hw);
         Ok(Written::All)
+    }
+
+    /// Skips a record that has failed, or stops its table, or else the task.
+    fn handle(
+        &mut self,
+        mut error: ConnectorError,
+        record: &LogRecord,
+        event: &ChangeEvent<'_>,
+    ) -> Result<Written> {
+        let table = event.qualified_table();
+        let is_bad = error.code == RECORD;
+        if is_bad {
+            let Err(rejection) = self.applier.reject(record, table, error) else {
+                return Ok(Written::All);
+            };
+            error = rejection;
+        }
+        let Some(table) = table.filter(|_| self.applier.lake.settings.isolates_tables) else {
+            // A bad record changes no row, so the earlier ones can still commit.
+            return if is_bad { Ok(Written::Until(error)) } else { Err(error) };
+        };
+        self.applier.lake.stop_table(table, error)?;
+        // The record can also concern other tables, through a rename or a foreign key.
+        match self.applier.apply(record, event) {
+            Err(error) if error.code != RECORD => Err(error),
+            _ => Ok(Written::All),
+        }
     }
 
     pub(super) fn commit(
@@ -129,22 +161,53 @@ impl Writer {
                 None => stored.remove(&table),
             };
         }
-        self.applier.lake.commit(applied, self.newest_timestamp, || self.reporter.step())?;
+        let departed = self.reporter.departed_tables();
+        // A barrier that is already pending may precede the last change.
+        for _ in 0..2 {
+            self.applier.consult_source(
+                applied.next_offset.unwrap_or(0),
+                BARRIER_WAIT,
+                &departed,
+            )?;
+        }
+        self.applier.lake.commit(applied, self.newest_timestamp, &|| self.reporter.step())?;
+        if !self.applier.lake.stopped.is_empty() {
+            self.reporter.stop_confirming();
+        }
         publish(&self.applier.lake, &self.reporter);
         Ok(())
     }
 
     pub(super) fn maintain(&mut self) -> Result<()> {
         self.reporter.maintaining();
-        self.applier.lake.maintain(|| self.reporter.step())?;
+        self.applier.lake.maintain(&|| self.reporter.step())?;
         publish(&self.applier.lake, &self.reporter);
         Ok(())
     }
 
     /// Checks the target, and drops excluded columns. Returns true if a table needs a commit.
-    pub(super) fn check(&mut self, marks: &DedupState, has_caught_up: bool) -> Result<bool> {
+    pub(super) fn check(&mut self, applied: &Applied, has_caught_up: bool) -> Result<bool> {
         self.reporter.maintaining();
-        self.applier.lake.check()?;
-        self.applier.drop_excluded(marks, has_caught_up)
+        self.applier.lake.check(applied.next_offset.unwrap_or(0))?;
+        self.applier.lake.test_stopped(has_caught_up)?;
+        self.applier.drop_excluded(&applied.marks, has_caught_up)
+    }
+
+    /// Returns true if readers should get another version of a table, even without a new record.
+    pub(super) fn has_news(&mut self, next_offset: i64) -> Result<bool> {
+        self.applier.consult_source(
+            next_offset,
+            Duration::ZERO,
+            &self.reporter.departed_tables(),
+        )?;
+        Ok(self
+            .applier
+            .lake
+            .tables()
+            .any(|(_, mirror, entry)| mirror.is_outdated(entry, next_offset)))
+    }
+
+    pub(super) fn fail(&mut self, error: &ConnectorError) {
+        self.applier.lake.reclaim(error);
     }
 }

@@ -1,5 +1,6 @@
 //! The HTTP client that carries every request of this crate, and checks its URL first.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -7,13 +8,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_net::http::{Request, Response, causes, client_builder, read_response};
 use highwater_net::tls::ClientConfig;
+use highwater_net::{Backoff, Jitter};
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::{Instant, sleep_until};
 
 use super::{MAX_READ_BYTES, too_large};
 use crate::error::{Error, Result};
 
 /// Many servers close an idle connection after 5 s, and a request sent at that moment would fail.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The number of times that a throttled request is sent.
+const THROTTLED_SENDS: usize = 6;
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+/// Limits `Retry-After`, because a signed request is valid for only five minutes.
+const MAX_PAUSE: Duration = Duration::from_secs(120);
 
 /// Waits for requests on the calling thread, which must not be running asynchronous tasks.
 pub(crate) fn block_on<T>(requests: impl Future<Output = Result<T>>) -> Result<T> {
@@ -36,6 +46,8 @@ pub(crate) struct Http {
     client: reqwest::Client,
     check_url: UrlCheck,
     timeout: Duration,
+    /// The time until which each server that has throttled a request gets no other.
+    pauses: Arc<Mutex<BTreeMap<String, Instant>>>,
 }
 
 impl Http {
@@ -46,11 +58,42 @@ impl Http {
             .timeout(timeout)
             .build()
             .map_err(|error| Error::Rejected(root_cause(error)))?;
-        Ok(Self { client, check_url, timeout })
+        Ok(Self { client, check_url, timeout, pauses: Arc::default() })
     }
 
-    /// Sends a request once. After [`Error::Rejected`], nothing was sent.
+    /// Sends a request, and repeats it only while it is throttled, which has no effect. After
+    /// [`Error::Rejected`], nothing was sent.
     pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
+        let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE).with_jitter(Jitter::Half);
+        let started = Instant::now();
+        let pause = self.pauses.lock().get(&server).copied();
+        if let Some(end) = pause.filter(|end| *end > started) {
+            sleep_until(end).await;
+        }
+        let mut sends = 0;
+        loop {
+            let response = self.send_once(request.clone()).await?;
+            sends += 1;
+            let repeats = is_throttled(&response);
+            let own = repeats.then(|| backoff.next_delay());
+            // The wait also precedes a failure, because a restarted task would not know of it.
+            if let Some(pause) = retry_after(&response, jiff::Timestamp::now()).max(own) {
+                let end = Instant::now() + pause;
+                self.pauses
+                    .lock()
+                    .entry(server.clone())
+                    .and_modify(|it| *it = end.max(*it))
+                    .or_insert(end);
+                sleep_until(end).await;
+            }
+            if !repeats || sends == THROTTLED_SENDS || started.elapsed() >= MAX_PAUSE {
+                return Ok(response);
+            }
+        }
+    }
+
+    async fn send_once(&self, request: Request<Bytes>) -> Result<Response<Bytes>> {
         let request = reqwest::Request::try_from(request)
             .map_err(|error| Error::Rejected(root_cause(error)))?;
         let origin = request.url().origin().ascii_serialization();
@@ -74,6 +117,23 @@ impl fmt::Debug for Http {
     }
 }
 
+/// AWS Glue throttles with status 400, and names the cause in a header.
+pub(crate) fn is_throttled(response: &Response<Bytes>) -> bool {
+    let kind = response.headers().get("x-amzn-errortype").and_then(|kind| kind.to_str().ok());
+    response.status() == 429
+        || response.status() == 400 && kind.is_some_and(|kind| kind.contains("Throttl"))
+}
+
+fn retry_after(response: &Response<Bytes>, now: jiff::Timestamp) -> Option<Duration> {
+    let header = response.headers().get("retry-after").filter(|_| !response.status().is_success());
+    let text = header?.to_str().ok()?.trim();
+    let pause = text.parse().ok().map(Duration::from_secs).or_else(|| {
+        let end = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        end.duration_since(now).try_into().ok()
+    });
+    Some(pause?.min(MAX_PAUSE))
+}
+
 fn root_cause(error: reqwest::Error) -> String {
     causes(&error.without_url()).last().map(ToString::to_string).unwrap_or_default()
 }
@@ -86,4 +146,21 @@ pub(crate) fn base_url(text: &str) -> Result<String, &'static str> {
         return Err("must not have a user, password, query or fragment");
     }
     Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_is_limited() {
+        let dated = "Thu, 01 Jan 1970 00:00:09 GMT";
+        for (text, seconds) in [("7", Some(7)), (dated, Some(9)), ("9999", Some(120)), ("-1", None)]
+        {
+            let response =
+                Response::builder().status(503).header("Retry-After", text).body(Bytes::new());
+            let pause = retry_after(&response.unwrap(), jiff::Timestamp::UNIX_EPOCH);
+            assert_eq!(pause, seconds.map(Duration::from_secs), "{text}");
+        }
+    }
 }

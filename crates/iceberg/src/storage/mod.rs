@@ -1,7 +1,9 @@
 //! Files in local folders and in S3. Every call blocks, and checks the operator's allow-lists,
 //! because locations also come from catalogs and from other writers' metadata.
 
+mod credentials;
 mod http;
+mod lease;
 mod local;
 mod location;
 mod reader;
@@ -15,12 +17,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_connector::AllowedPaths;
 
-pub(crate) use self::http::{Http, UrlCheck, base_url, block_on};
+pub(crate) use self::credentials::Credentials;
+pub(crate) use self::http::{Http, UrlCheck, base_url, block_on, is_throttled};
+pub(crate) use self::lease::{Lease, Renewal};
 use self::local::LocalFile;
 pub(crate) use self::location::Location;
 pub(crate) use self::reader::Reader;
 use self::s3::Object;
-pub(crate) use self::s3::{Credentials, S3, S3Settings};
+pub(crate) use self::s3::{S3, S3Settings, amazon_endpoint};
 pub(crate) use self::writer::Writer;
 use crate::error::{Error, Result};
 
@@ -49,6 +53,13 @@ enum Resolved {
 impl Storage {
     pub(crate) fn new(paths: AllowedPaths, s3: Arc<S3>) -> Self {
         Self { paths: Arc::new(paths), s3 }
+    }
+
+    /// Uses a catalog's credentials for the files below `folder`.
+    pub(crate) fn lease(&self, folder: &str, lease: Lease) {
+        if let Ok(Location::S3 { bucket, key }) = Location::parse(folder) {
+            self.s3.leases.set(format!("{bucket}/{key}").trim_end_matches('/'), lease);
+        }
     }
 
     fn resolve(&self, location: &str) -> Result<Resolved> {

@@ -26,6 +26,8 @@ pub(crate) struct Reader {
     location: Arc<str>,
     size: u64,
     source: Arc<Source>,
+    /// Whether S3 is asked for exactly the ranges that are read, instead of whole blocks.
+    is_exact: bool,
 }
 
 enum Source {
@@ -45,7 +47,12 @@ impl Reader {
                 (size, Source::S3(CachedObject { object, size, blocks: Mutex::default() }))
             }
         };
-        Ok(Self { location: location.into(), size, source: Arc::new(source) })
+        Ok(Self { location: location.into(), size, source: Arc::new(source), is_exact: false })
+    }
+
+    /// Returns a reader that neither reads ahead nor caches.
+    pub(crate) fn exact(&self) -> Self {
+        Self { is_exact: true, ..self.clone() }
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -61,6 +68,10 @@ impl Reader {
             Source::Local(file) => {
                 file.read_exact_at(&mut content, range.start).map_err(Error::from)
             }
+            Source::S3(cached) if self.is_exact && !range.is_empty() => cached
+                .object
+                .read_range(range)
+                .and_then(|bytes| Ok(bytes.as_ref().read_exact(&mut content)?)),
             Source::S3(object) => object.read_exact_at(&mut content, range.start),
         };
         read.map_err(|error| error.context(&self.location))?;

@@ -1,41 +1,32 @@
 //! S3-compatible storage through `object_store`. Nothing is read from the environment.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_net::http::{Request, Response};
 use http_body_util::BodyExt as _;
-use object_store::aws::{
-    AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider,
-};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::path::Path;
 use object_store::{
     ClientOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig,
-    StaticCredentialProvider,
 };
 
-use super::http::{Http, block_on};
+use super::Credentials;
+use super::http::{Http, base_url, block_on};
+use super::lease::{Lease, Leases};
 use crate::error::{Error, Result};
 
 /// Short failures are retried here. After a longer one, the worker restarts the task.
 const MAX_RETRIES: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(Clone)]
-pub(crate) enum Credentials {
-    Keys {
-        key_id: String,
-        secret_key: String,
-        token: Option<String>,
-    },
-    /// The role of the machine, from the instance metadata service at this URL.
-    Instance(String),
+pub(crate) fn amazon_endpoint(region: &str) -> String {
+    format!("https://s3.{region}.amazonaws.com")
 }
 
 #[derive(Clone)]
@@ -49,6 +40,10 @@ pub(crate) struct S3 {
     builder: AmazonS3Builder,
     region: String,
     credentials: Option<AwsCredentialProvider>,
+    http: Http,
+    /// Whether the operator has chosen the endpoint, which then overrides a catalog's.
+    has_endpoint: bool,
+    pub(super) leases: Leases,
 }
 
 impl S3 {
@@ -58,38 +53,52 @@ impl S3 {
             retry_timeout: RETRY_TIMEOUT,
             ..RetryConfig::default()
         };
+        let has_endpoint = settings.endpoint != amazon_endpoint(&settings.region);
         let builder = AmazonS3Builder::new()
-            .with_http_connector(http)
+            .with_http_connector(Transport { http: http.clone(), peer: Peer::Own })
             .with_endpoint(settings.endpoint)
             .with_region(&settings.region)
             .with_disable_bulk_delete(true)
             .with_retry(retry);
-        let credentials: Option<AwsCredentialProvider> = match settings.credentials {
-            None => None,
-            Some(Credentials::Keys { key_id, secret_key, token }) => {
-                Some(Arc::new(StaticCredentialProvider::new(AwsCredential {
-                    key_id,
-                    secret_key,
-                    token,
-                })))
-            }
-            Some(Credentials::Instance(url)) => {
-                // `object_store` offers this provider only as part of a bucket's client.
-                let unused = builder.clone().with_metadata_endpoint(url).with_bucket_name("unused");
-                Some(Arc::clone(unused.build()?.credentials()))
-            }
+        let credentials = settings
+            .credentials
+            .map(|it| it.provider(builder.clone(), http.clone()))
+            .transpose()?;
+        Ok(Self {
+            builder,
+            region: settings.region,
+            credentials,
+            http,
+            has_endpoint,
+            leases: Leases::default(),
+        })
+    }
+
+    fn builder_for(&self, path: &str) -> Result<AmazonS3Builder> {
+        let mut builder = self.builder.clone();
+        let Some(shared) = self.leases.find(path) else {
+            return Ok(builder.with_credentials(self.credentials()?));
         };
-        Ok(Self { builder, region: settings.region, credentials })
+        let Lease { endpoint, region, .. } = shared.0.lock().clone();
+        let region = region.as_ref().unwrap_or(&self.region);
+        if !self.has_endpoint {
+            let endpoint = base_url(&endpoint.unwrap_or_else(|| amazon_endpoint(region)));
+            builder = builder.with_endpoint(endpoint.map_err(|why| {
+                Error::Rejected(format!("the S3 endpoint that the catalog announces {why}"))
+            })?);
+        }
+        let transport = Transport { http: self.http.clone(), peer: Peer::Leased };
+        Ok(builder.with_region(region).with_http_connector(transport).with_credentials(shared))
     }
 
     fn credentials(&self) -> Result<AwsCredentialProvider> {
-        let missing = "S3 needs iceberg.s3.access.key.id and iceberg.s3.secret.access.key, or \
-                       iceberg.s3.metadata.endpoint";
+        let missing = "S3 needs iceberg.s3.access.key.id and iceberg.s3.secret.access.key, a role, \
+                       or a catalog that vends credentials for this location";
         self.credentials.clone().ok_or_else(|| Error::Rejected(missing.to_owned()))
     }
 
     pub(super) fn object(&self, bucket: &str, key: &str) -> Result<Object> {
-        let builder = self.builder.clone().with_credentials(self.credentials()?);
+        let builder = self.builder_for(&format!("{bucket}/{key}"))?;
         let path = Path::parse(key).map_err(|error| Error::Invalid(error.to_string()))?;
         Ok(Object { store: builder.with_bucket_name(bucket).build()?, path })
     }
@@ -172,18 +181,44 @@ impl From<object_store::Error> for Error {
     }
 }
 
-impl HttpConnector for Http {
+/// Carries the requests of `object_store`.
+#[derive(Clone, Debug)]
+pub(super) struct Transport {
+    pub(super) http: Http,
+    pub(super) peer: Peer,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Peer {
+    /// A server that gets the operator's credentials.
+    Own,
+    /// A server that gets a catalog's credentials.
+    Leased,
+    /// The one URL to which every request goes.
+    Fixed(http::Uri),
+}
+
+impl HttpConnector for Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
     }
 }
 
 #[async_trait]
-impl HttpService for Http {
+impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        if let Peer::Fixed(url) = &self.peer {
+            head.uri = url.clone();
+        }
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
-        match self.send(request).await.and_then(check_status) {
+        let response = self.http.send(request).await;
+        let is_denied = response.as_ref().is_ok_and(|response| response.status() == 403);
+        match response.and_then(check_status) {
+            // The keys may have been revoked, and the task gets new ones when it starts again.
+            Err(Error::Rejected(what)) if is_denied && self.peer == Peer::Leased => {
+                Err(HttpError::new(HttpErrorKind::Unknown, Error::Unavailable(what)))
+            }
             Ok(response) => Ok(response.map(Into::into)),
             // `object_store` retries this kind. Every request of this module can be repeated.
             Err(error @ Error::Unavailable(_)) => {
@@ -209,9 +244,15 @@ fn check_status(response: Response<Bytes>) -> Result<Response<Bytes>> {
     }
     match (status.as_u16(), code.as_str()) {
         (_, "NoSuchBucket") | (501, _) => Err(Error::Rejected(what)),
-        (408 | 429 | 500.., _) | (_, "RequestTimeout" | "NoSuchUpload" | "ExpiredToken") => {
-            Err(Error::Unavailable(what))
-        }
+        (408 | 429 | 500.., _)
+        | (
+            _,
+            "RequestTimeout"
+            | "NoSuchUpload"
+            | "ExpiredToken"
+            | "ExpiredTokenException"
+            | "Throttling",
+        ) => Err(Error::Unavailable(what)),
         (304 | 404 | 409 | 412, _) => Ok(response.map(|_| code.into())),
         (301 | 307, _) | (_, "AuthorizationHeaderMalformed") => {
             Err(Error::Rejected(what + "; check iceberg.s3.region"))

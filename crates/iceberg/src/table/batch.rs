@@ -87,7 +87,8 @@ impl Batch {
         for location in replay.deleted {
             contents.files.delete(location);
         }
-        write_rows(replay.rows.into_iter().flatten(), contents, counts)
+        write_rows(replay.rows.into_iter().flatten(), contents, counts)?;
+        contents.write_arranged()
     }
 }
 
@@ -271,7 +272,8 @@ fn write_with_old_values(group: &mut [WaitingRow], contents: &mut Contents) -> R
         .collect();
     let fields: Vec<_> =
         columns.iter().map(|column| contents.schema.fields[*column].clone()).collect();
-    let mut reader = contents.files.data[&file].open(&contents.storage, &fields)?;
+    let mut reader =
+        contents.files.data[&file].open_for(&contents.storage, &fields, group.len() as u64)?;
     for waiting in group {
         let mut row = std::mem::take(&mut waiting.row);
         for (&column, old) in columns.iter().zip(reader.read(waiting.base.row)?) {

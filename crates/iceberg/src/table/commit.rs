@@ -3,10 +3,15 @@
 use super::TableWriter;
 use super::manifests::{Purpose, Staged};
 use super::rebase::{MovedRows, rebase};
-use super::state::{PROPERTY, State, VERSION, descends_from, fenced};
+use super::state::{DRAFT_VERSION, PROPERTY, State, VERSION, descends_from, fenced};
 use crate::catalog::{Commit, LoadedTable};
 use crate::error::{Error, Result};
-use crate::format::{Properties, Snapshot, Update};
+use crate::format::{Properties, Snapshot, Update, now_ms};
+use crate::maintenance::ancestry;
+
+/// The table property that tells readers whether the table has all rows. Each snapshot's summary
+/// repeats it, for those who read an earlier version.
+pub(crate) const COMPLETE: &str = "highwater.complete";
 
 /// The limit of attempts. Each one but the first follows a change by another engine.
 const MAX_ATTEMPTS: usize = 20;
@@ -23,19 +28,40 @@ pub(super) enum Outcome {
 impl TableWriter {
     /// Commits all changes and `properties` in one snapshot, which fences every other writer.
     pub(crate) fn commit(&mut self, properties: Properties) -> Result<()> {
-        self.commit_changes(&properties).map_err(|error| self.explain(error))
+        self.commit_changes(&properties, Purpose::Changes).map_err(|error| self.explain(error))
     }
 
-    fn commit_changes(&mut self, properties: &Properties) -> Result<()> {
-        self.refresh()?;
+    /// Does the same, but readers keep the previous schema and rows until the next [`Self::commit`].
+    pub(crate) fn commit_draft(&mut self, properties: Properties) -> Result<()> {
+        self.commit_changes(&properties, Purpose::Draft).map_err(|error| self.explain(error))
+    }
+
+    /// Fences the other writers of a table that has no new changes.
+    pub(crate) fn fence(&mut self) -> Result<()> {
+        if self.has_draft() {
+            self.commit_draft(Properties::new())
+        } else {
+            self.commit(Properties::new())
+        }
+    }
+
+    fn commit_changes(&mut self, properties: &Properties, purpose: Purpose) -> Result<()> {
+        if !self.catalog.loads_in_commit() {
+            self.refresh()?;
+        }
         self.flush()?;
+        if purpose == Purpose::Draft {
+            self.contents.merge_new_files()?;
+        } else if self.has_draft() {
+            self.contents.check_new_files()?;
+        }
         for _ in 0..MAX_ATTEMPTS {
-            if self.contents.options.rewrite_files {
+            if self.contents.options.rewrite_files && purpose != Purpose::Draft {
                 let mut ids = self.contents.files.ids();
                 ids.retain(|id| !self.contents.files.data[id].deleted.is_empty());
                 self.contents.rewrite(&ids, &[])?;
             }
-            match self.attempt(properties.clone(), Purpose::Changes)? {
+            match self.attempt(properties.clone(), purpose)? {
                 Outcome::Committed => {
                     self.maintenance.note_commit();
                     return Ok(());
@@ -51,27 +77,13 @@ impl TableWriter {
         mut properties: Properties,
         purpose: Purpose,
     ) -> Result<Outcome> {
-        let base = &self.table.metadata;
-        let mut updates = Vec::new();
-        self.contents.schema.schema_id = base.current_schema_id;
-        if self.contents.schema != *base.schema() {
-            self.contents.schema.schema_id = base.schema_id_for(&self.contents.schema);
-            updates.push(Update::SetSchema(self.contents.schema.clone()));
+        let is_draft = purpose == Purpose::Draft;
+        let mut updates = if is_draft { Vec::new() } else { self.schema_updates() };
+        let mut staged = Staged::write(&self.contents, self.metadata(), purpose)?;
+        if let Some(mark) = properties.get(COMPLETE).or(self.metadata().properties.get(COMPLETE)) {
+            staged.snapshot.summary.insert(COMPLETE.to_owned(), mark.clone());
         }
-        let staged = Staged::write(&self.contents, base, purpose)?;
-        let state = State {
-            version: VERSION,
-            epoch: self.contents.names.epoch,
-            snapshot: staged.snapshot.snapshot_id.to_string(),
-            sequence: staged.snapshot.sequence_number,
-            key: self.key.clone(),
-            confirmed_keys: self
-                .sweep
-                .as_mut()
-                .map(|sweep| sweep.store(&self.contents))
-                .transpose()?,
-            keys_lost: self.keys_lost,
-        };
+        let state = self.next_state(&staged.snapshot, is_draft)?;
         properties.insert(PROPERTY.into(), state.encode()?);
         updates.push(Update::AddSnapshot(staged.snapshot.clone()));
         updates.push(Update::SetProperties(properties));
@@ -81,16 +93,72 @@ impl TableWriter {
             return Ok(Outcome::Overtaken(Box::new(current)));
         }
         let snapshot = staged.snapshot.clone();
-        staged.adopt(&mut self.contents.files);
+        if !is_draft {
+            staged.adopt(&mut self.contents.files);
+            self.moved_rows = MovedRows::ByIdentity;
+        }
+        self.expected_rows = state.rows;
         self.state = state;
-        self.moved_rows = MovedRows::ByIdentity;
         self.has_changes = false;
-        if current.metadata.schema().fields != self.contents.schema.fields {
+        self.settled_files = self.contents.files.data.len();
+        self.contents.save_index();
+        let expected = if is_draft { self.metadata().schema() } else { self.schema() };
+        if current.metadata.schema().fields != expected.fields {
             return Err(self.changed_outside("has another schema than the one that was committed"));
         }
         // After a lost answer, others may already have committed on top.
         self.advance(Some(&snapshot), current)?;
         Ok(Outcome::Committed)
+    }
+
+    /// Numbers the writer's schema, and returns the updates that make it the table's.
+    fn schema_updates(&mut self) -> Vec<Update> {
+        let (base, schema) = (&self.table.metadata, &mut self.contents.schema);
+        schema.schema_id = base.current_schema_id;
+        if schema == base.schema() {
+            return Vec::new();
+        }
+        schema.schema_id = base.schema_id_for(schema);
+        let order = base.sort_order_for(schema).map(Update::SetSortOrder);
+        [Update::SetSchema(schema.clone())].into_iter().chain(order).collect()
+    }
+
+    fn next_state(&mut self, snapshot: &Snapshot, is_draft: bool) -> Result<State> {
+        if !is_draft {
+            self.date_erasable(now_ms());
+        }
+        Ok(State {
+            version: if is_draft { DRAFT_VERSION } else { VERSION },
+            epoch: self.contents.names.epoch,
+            snapshot: snapshot.snapshot_id.to_string(),
+            sequence: snapshot.sequence_number,
+            key: if is_draft { &self.state.key } else { &self.key }.clone(),
+            confirmed_keys: self
+                .sweep
+                .as_mut()
+                .map(|sweep| sweep.store(&self.contents))
+                .transpose()?,
+            keys_lost: self.keys_lost,
+            rows: if is_draft { self.expected_rows } else { Some(self.contents.files.live_rows()) },
+            draft: is_draft.then(|| self.write_draft()).transpose()?,
+            erasable_since_ms: self.erasable_since_ms,
+            incidents: self.incidents,
+        })
+    }
+
+    /// Counts an incident if the commits after a sequence number have changed rows.
+    pub(super) fn note_outside_changes(&mut self, known_sequence: i64) {
+        let metadata = &self.table.metadata;
+        let history =
+            metadata.current_snapshot_id.into_iter().flat_map(|id| ancestry(metadata, id));
+        let is_stated = history
+            .take_while(|it| it.sequence_number > known_sequence)
+            .any(Snapshot::changes_rows);
+        let rows = self.contents.files.committed_rows();
+        if self.expected_rows.replace(rows).is_some_and(|expected| expected != rows) || is_stated {
+            tracing::warn!(table = %self.table.name, "another writer has changed the table's rows");
+            self.incidents.outside_changes += 1;
+        }
     }
 
     /// Sends a commit, and returns a version of the table that either contains it or never will.
@@ -153,14 +221,18 @@ impl TableWriter {
 
     fn advance(&mut self, base: Option<&Snapshot>, current: LoadedTable) -> Result<()> {
         let id = |snapshot: &Snapshot| snapshot.snapshot_id;
-        if current.metadata.current_snapshot().map(id) != base.map(id) {
+        let has_moved = current.metadata.current_snapshot().map(id) != base.map(id);
+        if has_moved {
             if base.is_some_and(|base| !descends_from(&current.metadata, base.sequence_number)) {
                 return Err(self.changed_outside("was rolled back"));
             }
             rebase(&mut self.contents, &current.metadata, self.moved_rows)?;
         }
         self.table = current;
-        Ok(())
+        if has_moved {
+            self.note_outside_changes(base.map_or(0, |base| base.sequence_number));
+        }
+        self.contents.follow_settings(&self.table.metadata)
     }
 
     fn changed_outside(&self, event: &str) -> Error {

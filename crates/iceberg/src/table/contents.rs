@@ -1,27 +1,20 @@
-//! The rows of a table: appends them to files, finds them by hash, and rewrites files.
+//! The rows of a table: appends them to files, and finds them by hash.
 
 use super::TableOptions;
 use super::files::{Files, Location, TrackedFile};
 use super::partial::PartialIndex;
-use crate::data::{DataWriter, Row, Value};
+use crate::data::{Arrangement, DataWriter, Row, Value, row_bytes};
 use crate::error::Result;
-use crate::format::{Field, Schema};
+use crate::format::{DataFile, Partition, Schema, TableMetadata};
 use crate::index::{Entry, Identity, Merge, Runs};
 use crate::maintenance::{FileNames, max_file_rows};
 use crate::storage::Storage;
-
-/// Fills a new field from the field that it replaces, for a type change that Iceberg does not allow.
-pub(crate) struct Conversion {
-    pub(crate) from: Field,
-    /// The id of the new field.
-    pub(crate) to: i32,
-    pub(crate) convert: Box<dyn Fn(Value) -> Value>,
-}
 
 /// The data file that receives new rows.
 pub(super) struct Output {
     next: Location,
     max_rows: u32,
+    partition: Partition,
     writer: DataWriter,
 }
 
@@ -37,10 +30,58 @@ pub(super) struct Contents {
     pub(super) index: Option<Runs>,
     /// Built by the first change whose old row lacks a value, in a table without a key.
     pub(super) partial_index: Option<PartialIndex>,
-    pub(super) output: Option<Box<Output>>,
+    /// One index for each foreign key whose action has been applied.
+    pub(super) reference_indexes: Vec<PartialIndex>,
+    pub(super) arrangement: Arrangement,
+    /// The rows that wait to be sorted. Only one file is open, however many partitions they have.
+    unarranged: Vec<(Partition, Row)>,
+    unarranged_bytes: usize,
+    output: Option<Box<Output>>,
 }
 
 impl Contents {
+    /// Describes a table without loading its files.
+    pub(super) fn new(
+        storage: &Storage,
+        options: &TableOptions,
+        names: &FileNames,
+        metadata: &TableMetadata,
+        schema: Schema,
+        key: &[i32],
+    ) -> Result<Self> {
+        Ok(Self {
+            storage: storage.clone(),
+            options: options.clone(),
+            names: names.clone(),
+            identity: Identity::new(&schema, key)?,
+            arrangement: Arrangement::new(metadata, &schema)?,
+            schema,
+            files: Files::default(),
+            index: None,
+            partial_index: None,
+            reference_indexes: Vec::new(),
+            unarranged: Vec::new(),
+            unarranged_bytes: 0,
+            output: None,
+        })
+    }
+
+    /// Adopts the partition spec, the sort order and the folders of a table's new version.
+    pub(super) fn follow_settings(&mut self, metadata: &TableMetadata) -> Result<()> {
+        self.names = FileNames::new(metadata, self.names.epoch);
+        let arrangement = Arrangement::new(metadata, &self.schema)?;
+        if arrangement != self.arrangement {
+            self.close_output()?;
+            self.arrangement = arrangement;
+        }
+        Ok(())
+    }
+
+    pub(super) fn drop_secondary_indexes(&mut self) {
+        self.partial_index = None;
+        self.reference_indexes.clear();
+    }
+
     pub(super) fn buffered_bytes(&self) -> usize {
         /// An allowance for the buffers of an open file. It also limits the number of open files.
         const OPEN_FILE_BYTES: usize = 1 << 20;
@@ -48,11 +89,44 @@ impl Contents {
         const UPLOAD_BYTES: usize = 8 << 20;
         let Some(Output { writer, .. }) = self.output.as_deref() else { return 0 };
         let unsent = (writer.written_bytes() as usize).clamp(OPEN_FILE_BYTES, UPLOAD_BYTES);
-        let indexes = self.index.iter().chain(self.partial_index.iter().map(|index| &index.runs));
+        let secondary = self.partial_index.iter().chain(&self.reference_indexes);
+        let indexes = self.index.iter().chain(secondary.map(|index| &index.runs));
         unsent + writer.buffered_bytes() + indexes.map(Runs::buffered_bytes).sum::<usize>()
     }
 
+    /// Adds a row. It may not be found before [`Self::write_arranged`].
     pub(super) fn append(&mut self, row: &[Value]) -> Result<()> {
+        const PARTITION_BYTES: usize = 128;
+        let partition = self.arrangement.partition_of(row);
+        if self.arrangement.is_plain() {
+            return self.write(row, &partition);
+        }
+        self.unarranged_bytes += row_bytes(row) + PARTITION_BYTES;
+        self.unarranged.push((partition, row.iter().map(Value::detached).collect()));
+        if self.unarranged_bytes >= self.options.buffer_bytes {
+            self.write_arranged()?;
+        }
+        Ok(())
+    }
+
+    /// Writes the waiting rows to one sorted file for each of their partitions.
+    pub(super) fn write_arranged(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.unarranged_bytes) == 0 {
+            return Ok(());
+        }
+        let mut rows = std::mem::take(&mut self.unarranged);
+        rows.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| self.arrangement.compare(&a.1, &b.1)));
+        self.finish_file()?;
+        rows.into_iter().try_for_each(|(partition, row)| self.write(&row, &partition))?;
+        self.finish_file()?;
+        self.flush_indexes()
+    }
+
+    /// Writes a row, which must not sort before the previous row of the open file.
+    pub(super) fn write(&mut self, row: &[Value], partition: &Partition) -> Result<()> {
+        if self.output.as_ref().is_some_and(|output| output.partition != *partition) {
+            self.finish_file()?;
+        }
         let output = match &mut self.output {
             Some(output) => output,
             None => {
@@ -62,6 +136,7 @@ impl Contents {
                 self.output.insert(Box::new(Output {
                     next: Location { file, row: 0 },
                     max_rows: max_file_rows(row.len()),
+                    partition: partition.clone(),
                     writer,
                 }))
             }
@@ -72,14 +147,17 @@ impl Contents {
         if let Some(index) = &mut self.index {
             index.push(Entry { hash: self.identity.hash_row(row), value }, merge)?;
         }
-        if let Some(PartialIndex { identity, runs }) = &mut self.partial_index {
+        for PartialIndex { identity, runs } in
+            self.partial_index.iter_mut().chain(&mut self.reference_indexes)
+        {
             runs.push(Entry { hash: identity.hash_row(row), value }, merge)?;
         }
         output.next.row += 1;
         if output.writer.written_bytes() >= self.options.target_file_bytes
             || output.next.row == output.max_rows
         {
-            self.close_output()?;
+            self.finish_file()?;
+            self.flush_indexes()?;
         }
         Ok(())
     }
@@ -90,20 +168,36 @@ impl Contents {
 
     /// Finishes the open data file, so that its rows can be counted and read.
     pub(super) fn close_output(&mut self) -> Result<()> {
+        self.write_arranged()?;
+        self.finish_file()?;
+        self.flush_indexes()
+    }
+
+    pub(super) fn finish_file(&mut self) -> Result<()> {
         if let Some(output) = self.output.take()
             && let Some(file) = self.files.data.get_mut(&output.next.file)
         {
             let description = output.writer.finish()?;
             file.rows = output.next.row;
             file.bytes = description.file_size_in_bytes.cast_unsigned();
-            file.added = Some(description);
+            file.partition = output.partition.clone();
+            file.sort_order_id = self.arrangement.sort_order_id;
+            file.added = Some(DataFile {
+                partition: output.partition,
+                sort_order_id: file.sort_order_id,
+                ..description
+            });
         }
-        self.flush_indexes()
+        Ok(())
     }
 
     pub(super) fn flush_indexes(&mut self) -> Result<()> {
         let merge = Merge::Retain(&|packed| self.files.is_live(packed));
-        let partial = self.partial_index.iter_mut().map(|index| &mut index.runs);
+        let partial = self
+            .partial_index
+            .iter_mut()
+            .chain(&mut self.reference_indexes)
+            .map(|index| &mut index.runs);
         self.index.iter_mut().chain(partial).try_for_each(|index| index.flush(merge))
     }
 
@@ -117,8 +211,8 @@ impl Contents {
             Some(index) => index,
             None => {
                 self.close_output()?;
-                let mut index = Runs::new(&self.options.scratch);
-                self.index_files(&mut index, self.identity.clone(), &self.files.ids())?;
+                let (mut index, uncovered) = self.load_index();
+                self.index_files(&mut index, self.identity.clone(), &uncovered)?;
                 index
             }
         };
@@ -145,39 +239,5 @@ impl Contents {
             }
         }
         index.flush(merge)
-    }
-
-    /// Moves the live rows of some files to new ones.
-    pub(super) fn rewrite(&mut self, ids: &[u32], conversions: &[Conversion]) -> Result<()> {
-        self.close_output()?;
-        let mut sources = Vec::new();
-        let mut converters = Vec::new();
-        for field in &self.schema.fields {
-            let conversion = conversions.iter().find(|conversion| conversion.to == field.id);
-            sources.push(conversion.map_or(field, |conversion| &conversion.from).clone());
-            converters.push(conversion.map(|conversion| &conversion.convert));
-        }
-        for id in ids {
-            let Some(file) = self.files.data.get_mut(id).filter(|file| !file.is_empty()) else {
-                continue;
-            };
-            let mut reader = file.open(&self.storage, &sources)?;
-            let live = file.live_rows();
-            file.delete_all();
-            for position in live {
-                let row = reader.read(position)?;
-                if conversions.is_empty() {
-                    self.append(row)?;
-                    continue;
-                }
-                let converted =
-                    row.iter().zip(&converters).map(|(value, converter)| match converter {
-                        Some(convert) => convert(value.clone()),
-                        None => value.clone(),
-                    });
-                self.append(&converted.collect::<Row>())?;
-            }
-        }
-        self.close_output()
     }
 }

@@ -7,8 +7,8 @@ use roaring::RoaringBitmap;
 use crate::data::{RowReader, read_deletes};
 use crate::error::{Error, Result};
 use crate::format::{
-    Content, DataFile, Field, ManifestEntry, ManifestFile, Status, TableMetadata, decode_manifest,
-    decode_manifest_list,
+    Content, DataFile, Field, ManifestEntry, ManifestFile, Partition, Status, TableMetadata,
+    decode_manifest, decode_manifest_list,
 };
 use crate::storage::Storage;
 
@@ -35,6 +35,8 @@ pub(super) struct TrackedFile {
     pub(super) path: String,
     pub(super) rows: u32,
     pub(super) bytes: u64,
+    pub(super) partition: Partition,
+    pub(super) sort_order_id: Option<i32>,
     /// The description of a finished file that is not committed yet.
     pub(super) added: Option<DataFile>,
     /// Includes `pending`.
@@ -61,7 +63,17 @@ impl TrackedFile {
     }
 
     pub(super) fn open(&self, storage: &Storage, fields: &[Field]) -> Result<RowReader> {
-        let reader = RowReader::open(storage, &self.path, fields)?;
+        self.open_for(storage, fields, u64::MAX)
+    }
+
+    /// Opens the file in order to read about `wanted` rows.
+    pub(super) fn open_for(
+        &self,
+        storage: &Storage,
+        fields: &[Field],
+        wanted: u64,
+    ) -> Result<RowReader> {
+        let reader = RowReader::open_for(storage, &self.path, fields, wanted)?;
         if reader.rows() != self.rows {
             return Err(Error::Invalid(format!(
                 "{} has {} rows, but its manifest states {}",
@@ -111,6 +123,17 @@ impl Files {
 
     pub(super) fn ids(&self) -> Vec<u32> {
         self.data.keys().copied().collect()
+    }
+
+    /// Counts the rows that readers see.
+    pub(super) fn committed_rows(&self) -> u64 {
+        let committed = self.data.values().filter(|file| file.added.is_none());
+        committed.map(|file| u64::from(file.rows) + file.pending.len() - file.deleted.len()).sum()
+    }
+
+    /// Counts the rows that readers will see after the next commit.
+    pub(super) fn live_rows(&self) -> u64 {
+        self.data.values().map(|file| u64::from(file.rows) - file.deleted.len()).sum()
     }
 
     pub(super) fn is_live(&self, packed: u64) -> bool {
@@ -164,6 +187,8 @@ impl Files {
                     path: path.clone(),
                     rows,
                     bytes,
+                    partition: data_file.partition.clone(),
+                    sort_order_id: data_file.sort_order_id,
                     ..TrackedFile::default()
                 });
                 ids.insert(path.clone(), id);

@@ -5,18 +5,19 @@ use std::time::{Duration, Instant};
 
 use super::TableWriter;
 use super::commit::Outcome;
+use super::contents::Contents;
 use super::files::Files;
 use super::manifests::Purpose;
 use crate::catalog::Commit;
 use crate::error::{Error, Result};
 use crate::format::{Properties, Update, now_ms};
-use crate::maintenance::{
-    Activity, Candidate, References, max_file_rows, plan_compaction, plan_expiry,
-};
+use crate::maintenance::{Activity, References, expired_refs, plan_expiry};
 use crate::storage::Listed;
 
 /// The time without a commit after which a table can count as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
+/// The pause after the storage has failed to list or delete files, which some services never allow.
+const CLEANUP_PAUSE: Duration = Duration::from_secs(300);
 
 /// The state of a table's maintenance.
 #[derive(Default)]
@@ -27,9 +28,14 @@ pub(super) struct Maintenance {
     /// The snapshots that existed at the last check for orphans.
     known_snapshots: Option<Vec<i64>>,
     references: References,
+    cleanup_failed: Option<Instant>,
 }
 
 impl Maintenance {
+    pub(super) fn is_cleanup_failing(&self) -> bool {
+        self.cleanup_failed.is_some()
+    }
+
     pub(super) fn note_commit(&mut self) {
         self.last_commit = Some(Instant::now());
         self.has_run_since_commit = false;
@@ -45,8 +51,10 @@ impl TableWriter {
             return Ok(());
         }
         // Only a writer that has committed may delete files, and the table may never change again.
-        if self.maintenance.last_commit.is_none() && self.expiry_frees_files() {
-            self.commit(Properties::new())?;
+        if self.maintenance.last_commit.is_none()
+            && (self.expiry_frees_files() || self.is_erasure_due())
+        {
+            self.fence()?;
         }
         let Some(last_commit) = self.maintenance.last_commit else {
             return Ok(());
@@ -62,24 +70,27 @@ impl TableWriter {
         self.remove_orphans()
     }
 
-    fn files_to_compact(&self, activity: Activity) -> Vec<u32> {
-        let candidates = self.contents.files.data.iter().map(|(id, file)| Candidate {
-            id: *id,
-            bytes: file.bytes,
-            rows: file.rows.into(),
-            deleted_rows: file.deleted.len(),
-        });
-        let target_bytes = self.contents.options.target_file_bytes;
-        let max_rows = max_file_rows(self.schema().fields.len());
-        plan_compaction(candidates.collect(), target_bytes, max_rows, activity)
+    /// Frees the space of expired snapshots and of failed commits, and writes only metadata.
+    pub(crate) fn reclaim(&mut self) -> Result<()> {
+        self.expire_snapshots()?;
+        self.fence()?;
+        self.remove_orphans()
     }
 
     fn compact(&mut self, activity: Activity) -> Result<()> {
-        if self.files_to_compact(activity).is_empty() && !self.contents.files.has_stray_deletes() {
+        let is_due = self.is_erasure_due()
+            || self.contents.files.has_stray_deletes()
+            || !self.contents.files_to_compact(activity, |_| true).is_empty();
+        if !is_due || self.has_draft() {
             return Ok(());
         }
         self.refresh()?;
-        let ids = self.files_to_compact(activity);
+        let mut ids = self.contents.files_to_compact(activity, |_| true);
+        if self.is_erasure_due() {
+            ids.extend(self.files_to_erase());
+            ids.sort_unstable();
+            ids.dedup();
+        }
         self.contents.rewrite(&ids, &[])?;
         match self.attempt(Properties::new(), Purpose::Compaction)? {
             Outcome::Committed => self.counts.files_compacted += ids.len() as u64,
@@ -88,27 +99,31 @@ impl TableWriter {
                 self.check_successor(&current)?;
                 self.contents.files = Files::load(&self.contents.storage, &current.metadata)?;
                 self.contents.index = None;
-                self.contents.partial_index = None;
+                self.contents.drop_secondary_indexes();
+                let known = self.metadata().current_snapshot().map_or(0, |it| it.sequence_number);
                 self.table = *current;
+                self.note_outside_changes(known);
+                self.erasure = None;
+                self.erasable_since_ms = self.state.erasable_since_ms;
+                self.date_erasable(0);
             }
         }
         Ok(())
     }
 
     /// Reads Iceberg's standard property for tables whose files must never be deleted.
-    fn may_delete(&self) -> bool {
+    pub(super) fn may_delete(&self) -> bool {
         self.metadata()
             .properties
             .get("gc.enabled")
             .is_none_or(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    fn snapshots_to_expire(&self) -> Vec<i64> {
+    pub(super) fn snapshots_to_expire(&self) -> Vec<i64> {
         if !self.may_delete() {
             return Vec::new();
         }
-        let options = &self.contents.options;
-        plan_expiry(self.metadata(), options.max_snapshots, options.max_snapshot_age, now_ms())
+        plan_expiry(self.metadata(), self.contents.options.retention, now_ms())
     }
 
     /// Returns true if a snapshot that is due to expire has files that its successor removed.
@@ -120,17 +135,26 @@ impl TableWriter {
         })
     }
 
+    /// Returns the expiry that is due. The snapshots of an expired tag follow in the next one.
+    fn expiry(&self) -> Vec<Update> {
+        let refs =
+            expired_refs(self.metadata(), now_ms()).into_iter().filter(|_| self.may_delete());
+        let snapshots = Some(self.snapshots_to_expire()).filter(|ids| !ids.is_empty());
+        refs.map(|(name, head)| Update::RemoveRef(name, head))
+            .chain(snapshots.map(Update::RemoveSnapshots))
+            .collect()
+    }
+
     fn expire_snapshots(&mut self) -> Result<()> {
-        if self.snapshots_to_expire().is_empty() {
+        if self.expiry().is_empty() {
             return Ok(());
         }
         // A tag may have been added since the last commit.
         self.refresh()?;
-        let expired = self.snapshots_to_expire();
-        if expired.is_empty() {
+        let updates = self.expiry();
+        if updates.is_empty() {
             return Ok(());
         }
-        let updates = [Update::RemoveSnapshots(expired)];
         match self.catalog.commit(&self.table, &self.metadata().unchanged(), &updates)? {
             Commit::Committed(current) => self.follow(*current),
             Commit::Conflict | Commit::Unknown(_) => self.refresh(),
@@ -164,30 +188,48 @@ impl TableWriter {
         let previous = self.maintenance.known_snapshots.as_ref();
         let is_due = previous.is_none_or(|previous| !snapshots.starts_with(previous));
         if is_due && self.may_delete() {
-            let storage = &self.contents.storage;
-            let mut listed = storage.list(&self.contents.names.data_folder)?;
-            listed.extend(storage.list(&self.contents.names.metadata_folder)?);
-            self.check_files_exist(&listed)?;
-            let in_use = self.state.confirmed_keys.iter().flatten().map(|run| run.path.as_str());
-            match self.maintenance.references.find_orphans(
-                storage,
-                metadata,
-                &self.contents.names,
-                listed,
-                in_use,
-            ) {
-                Ok(orphans) => {
-                    orphans.iter().try_for_each(|path| storage.delete(path))?;
-                    self.counts.files_removed += orphans.len() as u64;
-                }
-                // Another engine has expired a snapshot. The next attempt follows when that shows.
-                Err(error @ Error::NotFound(_)) => {
-                    tracing::warn!(table = %self.table.name, %error, "orphan removal was postponed");
-                }
-                Err(error) => return Err(error),
+            if self.maintenance.cleanup_failed.is_some_and(|at| at.elapsed() < CLEANUP_PAUSE) {
+                return Ok(());
+            }
+            let Contents { storage, names, .. } = &self.contents;
+            let folders = [&names.data_folder, &names.metadata_folder].into_iter();
+            let deleted =
+                match folders.map(|folder| storage.list(folder)).collect::<Result<Vec<_>>>() {
+                    Ok(listed) => self.find_orphans(listed.concat())?.iter().try_for_each(|path| {
+                        self.contents.storage.delete(path).map(|()| self.counts.files_removed += 1)
+                    }),
+                    Err(error) => Err(error),
+                };
+            self.maintenance.cleanup_failed = deleted.is_err().then(Instant::now);
+            // The rows do not depend on the clean-up.
+            if let Err(error) = deleted {
+                tracing::warn!(table = %self.table.name, %error, "unused files were not removed");
+                return Ok(());
             }
         }
         self.maintenance.known_snapshots = Some(snapshots);
         Ok(())
+    }
+
+    fn find_orphans(&mut self, listed: Vec<Listed>) -> Result<Vec<String>> {
+        self.check_files_exist(&listed)?;
+        let Contents { storage, names, files, .. } = &self.contents;
+        let keys = self.state.confirmed_keys.iter().flatten().map(|run| &run.path);
+        let drafted = files.data.values().map(|file| &file.path).chain(&self.state.draft);
+        let in_use = keys.chain(drafted).map(String::as_str);
+        match self.maintenance.references.find_orphans(
+            storage,
+            &self.table.metadata,
+            names,
+            listed,
+            in_use,
+        ) {
+            // Another engine has expired a snapshot. The next attempt follows when that shows.
+            Err(error @ Error::NotFound(_)) => {
+                tracing::warn!(table = %self.table.name, %error, "orphan removal was postponed");
+                Ok(Vec::new())
+            }
+            found => found,
+        }
     }
 }

@@ -20,6 +20,8 @@ pub(super) enum Purpose {
     Changes,
     /// The files change, but the rows do not.
     Compaction,
+    /// The snapshot repeats its parent, and the changes go into a draft.
+    Draft,
 }
 
 /// A snapshot whose files are durable, and that only needs to be committed.
@@ -48,7 +50,10 @@ impl Staged {
             timestamp_ms: now_ms().max(metadata.last_updated_ms),
             manifest_list: contents.names.manifest_list(snapshot_id),
             summary: Properties::new(),
-            schema_id: Some(contents.schema.schema_id),
+            schema_id: Some(match purpose {
+                Purpose::Draft => metadata.current_schema_id,
+                _ => contents.schema.schema_id,
+            }),
             other: Default::default(),
         };
         let mut staged = Self {
@@ -58,18 +63,9 @@ impl Staged {
             written: Vec::new(),
             delete_targets: HashMap::new(),
         };
-        let mut added = Vec::new();
-        for file in contents.files.data.values() {
-            if file.is_empty() {
-                staged.removed.insert(file.path.clone());
-            } else {
-                added.extend(file.added.clone());
-            }
+        if purpose != Purpose::Draft {
+            staged.write_changes(contents, metadata)?;
         }
-        let deletes = staged.replace_deletes(contents)?;
-        staged.write_manifests(contents, metadata, ManifestContent::Data, added)?;
-        staged.write_manifests(contents, metadata, ManifestContent::Deletes, deletes)?;
-
         let kept = contents
             .files
             .manifests
@@ -84,6 +80,20 @@ impl Staged {
             encode_manifest_list(&staged.snapshot, &list)?,
         )?;
         Ok(staged)
+    }
+
+    fn write_changes(&mut self, contents: &Contents, metadata: &TableMetadata) -> Result<()> {
+        let mut added = Vec::new();
+        for file in contents.files.data.values() {
+            if file.is_empty() {
+                self.removed.insert(file.path.clone());
+            } else {
+                added.extend(file.added.clone());
+            }
+        }
+        let deletes = self.replace_deletes(contents)?;
+        self.write_manifests(contents, metadata, ManifestContent::Data, added)?;
+        self.write_manifests(contents, metadata, ManifestContent::Deletes, deletes)
     }
 
     /// Gives each changed data file one new delete file, and splits those that data files share.
@@ -103,7 +113,8 @@ impl Staged {
             if let Some(file) = remaining(id).filter(|file| !file.deleted.is_empty()) {
                 let path = contents.names.data("deletes.parquet");
                 self.delete_targets.insert(path.clone(), vec![*id]);
-                written.push(write_deletes(&contents.storage, path, &file.path, &file.deleted)?);
+                let deletes = write_deletes(&contents.storage, path, &file.path, &file.deleted)?;
+                written.push(DataFile { partition: file.partition.clone(), ..deletes });
             }
         }
         Ok(written)
@@ -124,8 +135,13 @@ impl Staged {
                 continue;
             }
             self.merged.insert(old.file.manifest_path.clone());
-            entries.extend(old.entries.iter().cloned().map(|entry| {
+            entries.extend(old.entries.iter().cloned().map(|mut entry| {
                 if is_removed(&entry) {
+                    // Bounds are values too, which an erasure must not leave in the current manifest.
+                    if content == ManifestContent::Data {
+                        entry.data_file.lower_bounds.clear();
+                        entry.data_file.upper_bounds.clear();
+                    }
                     ManifestEntry { status: Status::Deleted, snapshot_id, ..entry }
                 } else {
                     ManifestEntry { status: Status::Existing, ..entry }
@@ -139,12 +155,16 @@ impl Staged {
             file_sequence_number: sequence_number,
             data_file,
         }));
-        for entries in entries.chunks(MANIFEST_ENTRIES) {
+        // A manifest has one spec, and readers skip it by its range of partitions.
+        entries.sort_by(|a, b| a.data_file.partition.cmp(&b.data_file.partition));
+        let spec_id = |entry: &ManifestEntry| entry.data_file.partition.spec_id;
+        let specs = entries.chunk_by(|a, b| spec_id(a) == spec_id(b));
+        for entries in specs.flat_map(|entries| entries.chunks(MANIFEST_ENTRIES)) {
             let path = contents.names.manifest();
             let header = NewManifest {
                 path: &path,
                 schema: &contents.schema,
-                partition_spec_id: metadata.default_spec_id,
+                spec: &metadata.spec(spec_id(&entries[0]), &contents.schema)?,
                 content,
                 snapshot_id,
                 sequence_number,

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::maintenance::Retention;
+
 /// The settings of a writer.
 #[derive(Clone, Debug)]
 pub(crate) struct TableOptions {
@@ -13,8 +15,11 @@ pub(crate) struct TableOptions {
     pub(crate) target_file_bytes: u64,
     /// The size at which buffered changes are applied to files.
     pub(crate) buffer_bytes: usize,
-    pub(crate) max_snapshots: usize,
-    pub(crate) max_snapshot_age: Duration,
+    pub(crate) retention: Retention,
+    /// The longest time that a deleted value stays in the current files.
+    pub(crate) erasure_age: Option<Duration>,
+    /// The folder in which key indexes outlive their writers.
+    pub(crate) index_folder: Option<PathBuf>,
 }
 
 impl TableOptions {
@@ -24,8 +29,9 @@ impl TableOptions {
             rewrite_files: false,
             target_file_bytes: 128 << 20,
             buffer_bytes: 16 << 20,
-            max_snapshots: 100,
-            max_snapshot_age: Duration::from_secs(3600),
+            retention: Retention::default(),
+            erasure_age: None,
+            index_folder: None,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Carries uncommitted deletes over to the files that another engine has rewritten.
 
+use serde::{Deserialize, Serialize};
+
 use super::contents::Contents;
 use super::files::{Files, Location, OutsideChanges, TrackedFile};
 use crate::error::Result;
@@ -9,7 +11,8 @@ use crate::index::{Identity, Runs};
 const BATCH_HASHES: usize = 1 << 18;
 
 /// The way to find the moved rows that the next commit deletes. Later variants take precedence.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum MovedRows {
     ByIdentity,
     /// The key has changed, so it may not tell a deleted row from a live one.
@@ -28,7 +31,7 @@ pub(super) fn rebase(
     let OutsideChanges { added, mut removed } =
         contents.files.advance(&contents.storage, metadata)?;
     if !added.is_empty() {
-        contents.partial_index = None;
+        contents.drop_secondary_indexes();
     }
     if moved == MovedRows::All {
         for id in added {

@@ -5,13 +5,30 @@ use highwater_connector::{ConnectorError, ErrorKind};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{LoadedTable, TableName};
-use crate::error::{Error, Result};
+use crate::error::{Error, ROLLED_BACK, Result};
 use crate::format::TableMetadata;
 use crate::index::StoredRun;
 use crate::maintenance::ancestry;
 
 pub(super) const PROPERTY: &str = "highwater.writer";
 pub(super) const VERSION: u32 = 1;
+/// The version while there is a draft, whose changes a release without drafts would lose.
+pub(super) const DRAFT_VERSION: u32 = 2;
+
+/// Counts the events after which a table needs a snapshot of its source. They commit with every
+/// version, so a crash cannot hide one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Incidents {
+    /// Other writers' changes of rows.
+    pub(crate) outside_changes: u64,
+    pub(crate) lost_drafts: u64,
+}
+
+impl Incidents {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
 
 /// The state that commits with the rows. Unlike a snapshot's summary, it survives expiry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,6 +44,16 @@ pub(super) struct State {
     /// Present while a source snapshot runs.
     pub(super) confirmed_keys: Option<Vec<StoredRun>>,
     pub(super) keys_lost: bool,
+    /// The number of live rows, which reveals other writers' changes after their snapshots expire.
+    pub(super) rows: Option<u64>,
+    /// The file with the changes that readers do not see yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) draft: Option<String>,
+    /// The time since which the current files may have held deleted values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) erasable_since_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "Incidents::is_empty")]
+    pub(super) incidents: Incidents,
 }
 
 impl State {
@@ -37,14 +64,15 @@ impl State {
                 ..Self::default()
             });
         };
-        serde_json::from_str::<Self>(text).ok().filter(|state| state.version == VERSION).ok_or_else(
-            || {
+        serde_json::from_str::<Self>(text)
+            .ok()
+            .filter(|state| matches!(state.version, VERSION | DRAFT_VERSION))
+            .ok_or_else(|| {
                 Error::Invalid(format!(
                     "property {PROPERTY} of table {} is damaged, or a newer release wrote it",
                     table.name
                 ))
-            },
-        )
+            })
     }
 
     pub(super) fn encode(&self) -> Result<String> {
@@ -58,7 +86,7 @@ impl State {
         }
         let Self { snapshot, .. } = self;
         Err(ConnectorError::stop(
-            "ICEBERG_ROLLED_BACK",
+            ROLLED_BACK,
             ErrorKind::Sink,
             format!(
                 "table {} was rolled back to before snapshot {snapshot}, so it lacks \

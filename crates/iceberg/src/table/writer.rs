@@ -3,19 +3,23 @@
 use std::sync::Arc;
 
 use super::batch::{Batch, Change, HashedRow, inherit};
-use super::contents::{Contents, Conversion};
+use super::contents::Contents;
+use super::erasure::Erasure;
 use super::files::{Files, TrackedFile};
 use super::maintain::Maintenance;
 use super::rebase::MovedRows;
 use super::state::State;
 use super::sweep::{SnapshotEnd, Sweep};
-use super::{Counts, TableOptions};
+use super::{Conversion, Counts, Incidents, TableOptions};
 use crate::catalog::{Catalog, LoadedTable};
 use crate::data::{Row, Value};
 use crate::error::{Error, Result};
 use crate::format::{Schema, TableMetadata};
 use crate::index::Identity;
 use crate::maintenance::FileNames;
+
+/// The number of new files after which the uncommitted ones are merged.
+const MERGED_AFTER_FILES: usize = 4000;
 
 /// Writes one table. Readers see nothing before `commit`.
 ///
@@ -34,6 +38,13 @@ pub(crate) struct TableWriter {
     pub(super) has_changes: bool,
     pub(super) maintenance: Maintenance,
     pub(super) counts: Counts,
+    pub(super) incidents: Incidents,
+    /// The number of rows that the table has unless another writer has changed them.
+    pub(super) expected_rows: Option<u64>,
+    pub(super) erasable_since_ms: Option<i64>,
+    pub(super) erasure: Option<Erasure>,
+    /// The number of files after the last commit or merge.
+    pub(super) settled_files: usize,
 }
 
 impl TableWriter {
@@ -46,38 +57,88 @@ impl TableWriter {
         table.metadata.check_writable()?;
         let state = State::read(&table)?;
         state.check_history(&table)?;
-        let storage = catalog.storage().clone();
-        let files = Files::load(&storage, &table.metadata)
-            .map_err(|error| explain(&*catalog, &table, error))?;
-        let contents = Contents {
-            storage,
-            options,
-            names: FileNames::new(&table.metadata, state.epoch.saturating_add(1)),
-            schema: table.metadata.schema().clone(),
-            identity: Identity::new(table.metadata.schema(), &state.key)?,
-            files,
-            index: None,
-            partial_index: None,
-            output: None,
-        };
-        let sweep = match &state.confirmed_keys {
-            Some(stored) => Sweep::load(&contents, stored)?,
-            None => None,
-        };
-        Ok(Self {
+        let metadata = &table.metadata;
+        let names = FileNames::new(metadata, state.epoch.saturating_add(1));
+        let schema = metadata.schema().clone();
+        let mut writer = Self {
+            contents: Contents::new(
+                catalog.storage(),
+                &options,
+                &names,
+                metadata,
+                schema,
+                &state.key,
+            )?,
             key: state.key.clone(),
-            keys_lost: state.keys_lost || (state.confirmed_keys.is_some() && sweep.is_none()),
+            keys_lost: state.keys_lost,
+            incidents: state.incidents,
+            expected_rows: state.rows,
+            erasable_since_ms: state.erasable_since_ms,
             catalog,
             table,
             state,
-            contents,
             batch: Batch::default(),
-            sweep,
+            sweep: None,
             moved_rows: MovedRows::ByIdentity,
             has_changes: false,
             maintenance: Maintenance::default(),
             counts: Counts::default(),
-        })
+            erasure: None,
+            settled_files: 0,
+        };
+        writer.load_contents().map_err(|error| writer.explain(error))?;
+        Ok(writer)
+    }
+
+    fn load_contents(&mut self) -> Result<()> {
+        self.contents.files = Files::load(&self.contents.storage, self.metadata())?;
+        self.note_outside_changes(self.state.sequence);
+        // Deleted values from before the setting have an unknown age, so they are due at once.
+        self.date_erasable(0);
+        let is_whole =
+            self.state.draft.clone().map_or(Ok(true), |path| self.resume_draft(&path))?;
+        self.incidents.lost_drafts += u64::from(!is_whole);
+        if let Some(stored) = &self.state.confirmed_keys {
+            self.sweep = if is_whole { Sweep::load(&self.contents, stored)? } else { None };
+            self.keys_lost |= self.sweep.is_none();
+        }
+        self.settled_files = self.contents.files.data.len();
+        Ok(())
+    }
+
+    /// Returns true if the table had rows at the last flush.
+    pub(crate) fn has_rows(&self) -> bool {
+        !self.contents.files.data.values().all(TrackedFile::is_empty)
+    }
+
+    pub(crate) fn incidents(&self) -> Incidents {
+        self.incidents
+    }
+
+    /// Returns true while a source snapshot replaces earlier rows.
+    pub(crate) fn is_in_snapshot(&self) -> bool {
+        self.sweep.is_some() || self.keys_lost
+    }
+
+    /// Returns true unless the next lookup has to build the key index.
+    pub(crate) fn has_index(&self) -> bool {
+        self.contents.index.is_some()
+    }
+
+    /// Returns true if indexing or rewriting the table needs little memory.
+    pub(crate) fn is_small(&self) -> bool {
+        const SMALL_BYTES: u64 = 1 << 20;
+        // A value takes this much in a buffer, however well it compresses.
+        let row_bytes = 10 * self.schema().fields.len() as u64;
+        let files = self.contents.files.data.values();
+        files.map(|file| file.bytes + u64::from(file.rows) * row_bytes).sum::<u64>() < SMALL_BYTES
+    }
+
+    /// Fails if the first key of a data file cannot be read.
+    pub(crate) fn check_files(&self) -> Result<()> {
+        let Contents { files, storage, identity, .. } = &self.contents;
+        let mut filled = files.data.values().filter(|file| !file.is_empty());
+        filled.try_for_each(|file| file.open_for(storage, &identity.fields, 1)?.read(0).map(drop))
     }
 
     /// Returns the schema, including an uncommitted change.
@@ -165,10 +226,15 @@ impl TableWriter {
         Error::Invalid(format!("a change to table {} {problem}", self.table.name))
     }
 
-    fn apply_batch(&mut self) -> Result<()> {
+    pub(super) fn apply_batch(&mut self) -> Result<()> {
         std::mem::take(&mut self.batch)
             .apply(&mut self.contents, self.sweep.as_mut(), &mut self.counts)
-            .map_err(|error| self.explain(error))
+            .map_err(|error| self.explain(error))?;
+        if self.contents.files.data.len() >= self.settled_files + MERGED_AFTER_FILES {
+            self.contents.merge_new_files().map_err(|error| self.explain(error))?;
+            self.settled_files = self.contents.files.data.len();
+        }
+        Ok(())
     }
 
     /// Moves all buffered rows to files.
@@ -190,7 +256,7 @@ impl TableWriter {
     /// Starts a snapshot of the source table. The existing rows stay visible.
     pub(crate) fn begin_snapshot(&mut self) -> Result<()> {
         self.cancel_snapshot()?;
-        if !self.contents.files.data.values().all(TrackedFile::is_empty) {
+        if self.has_rows() {
             self.sweep = Some(Sweep::new(&self.contents));
             self.has_changes = true;
         }
@@ -252,8 +318,9 @@ impl TableWriter {
             self.contents.index = None;
             self.moved_rows = self.moved_rows.max(MovedRows::ByAllColumns);
         }
-        self.contents.partial_index = None;
+        self.contents.drop_secondary_indexes();
         self.contents.schema = schema;
+        self.contents.follow_settings(&self.table.metadata)?;
         self.contents.identity = identity;
         self.key = key;
         self.has_changes = true;
@@ -267,7 +334,11 @@ impl TableWriter {
     }
 
     pub(super) fn explain(&self, error: Error) -> Error {
-        explain(&*self.catalog, &self.table, error)
+        match error {
+            // The next writer gives the draft up if it depends on the file.
+            Error::NotFound(what) if self.has_draft() => Error::Unavailable(what),
+            other => explain(&*self.catalog, &self.table, other),
+        }
     }
 }
 

@@ -8,8 +8,9 @@ use highwater_api::moves::{Certainty, MovePlan, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::kind::incomplete;
 use highwater_control::server::{Server, fetch, own_path, path, post};
-use highwater_control::text::{items, plain};
+use highwater_control::text::{items, plain, safe};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -105,12 +106,24 @@ fn outdated_server() -> CommandError {
 /// trail topic.
 pub(crate) async fn confirmed(api: &dyn Server, sink: &str, end: u64) -> Result<(), CommandError> {
     while let Some(pause) = through_outage(async || next_poll(api, sink, end).await).await? {
+        through_outage(async || no_stopped_table(api, sink).await).await?;
         tokio::time::sleep(pause).await;
     }
     while through_outage(async || is_filling(api, sink).await).await? {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Fails if a table needs an operator. The sink runs on for its other tables, but confirms nothing.
+async fn no_stopped_table(api: &dyn Server, sink: &str) -> Result<(), CommandError> {
+    let status = api.get(&path(sink, "/status")).await?;
+    let task = &status["tasks"][0];
+    let fact = |name: &str| task["highwater"]["facts"][name].as_str();
+    match fact("table_failure").zip(fact("table_remedy")) {
+        Some((what, remedy)) if task["state"] == "RUNNING" => Err(incomplete(what, safe(remedy))),
+        _ => Ok(()),
+    }
 }
 
 /// Returns true if a sink still requests snapshots, so that its offset does not show what it lacks.

@@ -4,13 +4,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::apply::ROW_ID;
-use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
 use highwater_connector::{Dialect, TableDescription};
 
-use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
+use super::{Applier, Change, Layout, Mirror, Result, bad_record};
 
 const DESCRIPTION_ATTEMPTS: u32 = 20;
 const DESCRIPTION_PAUSE: Duration = Duration::from_millis(100);
+
+/// Returns false if a change is known to leave the values of the existing rows as they are.
+fn may_change_rows(ddl: &SchemaChange) -> bool {
+    let is_harmless = |action: &SchemaAction| {
+        matches!(
+            action,
+            SchemaAction::ColumnRenamed { .. }
+                | SchemaAction::ColumnDropped { .. }
+                | SchemaAction::ColumnRemoved { reason: RemovalReason::Excluded, .. }
+                | SchemaAction::ColumnsReordered
+                | SchemaAction::ParentRenamed { .. }
+        )
+    };
+    ddl.actions.is_empty() || !ddl.actions.iter().all(is_harmless)
+}
 
 impl Applier {
     pub(super) fn alter(&mut self, change: Change<'_>) -> Result<()> {
@@ -19,10 +34,13 @@ impl Applier {
             .schema_change()
             .map_err(|_| bad_record("its schema change is not readable"))?;
         // Without a structured change, the next row shows the new columns.
-        let Some(ddl) = ddl else { return Ok(()) };
+        let Some(ddl) = ddl else { return self.doubt(change) };
         let change = Change { table: &ddl.table, ..change };
+        if may_change_rows(&ddl) {
+            self.doubt(change)?;
+        }
         self.layouts.remove(change.table);
-        self.note_departed_rows(change, &ddl);
+        self.note_departed_rows(change, &ddl)?;
         let mut entries = self.lake.state.ledger.tables.values();
         if ddl.columns.is_empty()
             || entries.any(|entry| entry.is_split && entry.table_id == ddl.table_id)
@@ -40,14 +58,21 @@ impl Applier {
         }
         let (dialect, mirror) = (change.dialect(), self.lake.mirrors.get(change.table));
         let has_row_id = dialect == Some(Dialect::Oracle)
-            && mirror.is_some_and(|mirror| mirror.writer.schema().field_named(ROW_ID).is_some());
+            && mirror.is_some_and(|mirror| {
+                mirror.checkpoint.mapping.columns.iter().any(|it| it.name == ROW_ID)
+            });
         let layout = Arc::new(Layout::new(description, dialect, has_row_id));
         self.register(change, &layout)?;
+        // The copy of a name that is used again may have been opened only now.
+        if may_change_rows(&ddl) {
+            self.doubt(change)?;
+        }
         self.admit(change, Some(&layout))?;
         for action in &ddl.actions {
             if let SchemaAction::TableRenamed { from } = action {
-                self.remove(Change { table: from, ..change }, &ddl)?;
-                self.note_unfilled(change);
+                self.remove(Change { table: from, ..change }, &ddl)
+                    .or_else(|error| self.lake.stop_table(from, error))?;
+                self.note_unfilled(change)?;
             }
         }
         Ok(())
@@ -73,15 +98,8 @@ impl Applier {
         Ok(description)
     }
 
-    fn note_unfilled(&mut self, change: Change<'_>) {
-        let entry = self.lake.state.ledger.tables.get_mut(change.table);
-        if let Some(entry) = entry.filter(|_| !self.lake.settings.is_history) {
-            entry.note(Defect::Unfilled, change.record.offset);
-        }
-    }
-
     /// Reports a partitioned table that still has the rows of a detached or dropped partition.
-    fn note_departed_rows(&mut self, change: Change<'_>, ddl: &SchemaChange) {
+    fn note_departed_rows(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
         for action in &ddl.actions {
             let root = match action {
                 SchemaAction::PartitionDetached { parents } => parents.last(),
@@ -95,9 +113,12 @@ impl Applier {
                     .get(&root.table)
                     .is_some_and(|mirror| mirror.checkpoint.has_rows)
             {
-                self.note_unfilled(Change { table: &root.table, ..change });
+                self.note_unfilled(Change { table: &root.table, ..change })?;
             }
         }
+        // The rows of an attached partition follow without snapshot marks.
+        let root = ddl.parents.last().filter(|_| may_change_rows(ddl));
+        root.map_or(Ok(()), |root| self.doubt(Change { table: &root.table, ..change }))
     }
 
     /// Empties the copy of a table that was dropped or renamed, unless another table has its name.
@@ -109,6 +130,7 @@ impl Applier {
             return Ok(());
         }
         entry.is_removed = true;
+        self.doubt(change)?;
         let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
         mirror.map_or(Ok(()), Mirror::truncate)
     }

@@ -32,7 +32,10 @@ impl Applier {
             let is_reached = is_quiet
                 || marks.lanes.values().any(|mark| mark.position > description.from_position);
             if is_reached && let Some(mirror) = self.lake.mirrors.get_mut(&description.table) {
-                is_changed |= mirror.drop_excluded(description)?;
+                match mirror.drop_excluded(description) {
+                    Ok(has_dropped) => is_changed |= has_dropped,
+                    Err(error) => self.lake.stop_table(&description.table, error)?,
+                }
             }
         }
         Ok(is_changed)

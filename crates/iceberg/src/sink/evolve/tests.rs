@@ -3,12 +3,17 @@ use highwater_connector::{Dialect, TableDescription};
 use super::*;
 
 /// Plans each version in turn, and prints the last plan. A column is `ID NAME TYPE`, with `*`
-/// before the id of a key column, or only the `ID` if it was dropped.
+/// before the id of a key column, or only the `ID` if it was dropped. `+` before a version sets a
+/// default decimal type.
 fn evolved(is_history: bool, versions: &[&str]) -> String {
+    let mut choices = Choices::default();
+    choices.decimals.insert("s.t.price".to_owned(), Type::Decimal { precision: 9, scale: 2 });
     let (mut fields, mut mapping, mut effect) = (Vec::new(), Mapping::default(), "");
     for version in versions {
         let mut description = TableDescription { table: "s.t".to_owned(), ..Default::default() };
-        for column in version.split(", ") {
+        choices.default_decimal =
+            version.starts_with('+').then_some(Type::Decimal { precision: 38, scale: 9 });
+        for column in version.trim_start_matches('+').split(", ") {
             match column.split(' ').collect::<Vec<_>>()[..] {
                 [id, name, declared] => description.columns.push(Column {
                     id: Some(id.trim_start_matches('*').to_owned()),
@@ -22,9 +27,16 @@ fn evolved(is_history: bool, versions: &[&str]) -> String {
         }
         let layout = &Layout::new(description, Some(Dialect::Postgres), false);
         let string_columns = &["s.t.raw".to_owned()];
-        let plan =
-            Planner { layout, fields: &fields, mapping: &mapping, string_columns, is_history }
-                .plan();
+        let plan = Planner {
+            layout,
+            fields: &fields,
+            mapping: &mapping,
+            string_columns,
+            choices: &choices,
+            lowers_names: false,
+            is_history,
+        }
+        .plan();
         effect = if plan.loses_key {
             "; emptied"
         } else if plan.loses_values {
@@ -55,6 +67,11 @@ fn a_field_keeps_its_id_only_while_its_values_are_right() {
         (&["a x text", "b y text", "a x text"], "3 x string; unfilled"),
         (&["*a x date", "*a x text"], "2 x string; emptied"),
         (&["a raw date", "a renamed date"], "1 renamed string"),
+        (&["+a x numeric, b price money"], "1 x decimal(38, 9), 2 price decimal(9, 2)"),
+        (&["a x numeric", "+a x numeric, b y numeric"], "1 x string, 2 y decimal(38, 9)"),
+        (&["+a x numeric", "a x numeric"], "1 x decimal(38, 9)"),
+        (&["a x numeric", "a price numeric"], "2 price decimal(9, 2); unfilled"),
+        (&["+a x numeric", "a raw numeric"], "2 raw string; unfilled"),
         (&["a v text, b V text"], "1 v string, 2 V_2 string"),
     ] {
         assert_eq!(evolved(false, versions), expected, "{versions:?}");

@@ -141,9 +141,43 @@ fn the_stored_state_has_the_format_of_version_1() {
     let expected = concat!(
         r#"{"version":1,"epoch":1,"snapshot":"ID","sequence":2,"key":[],"confirmed_keys":"#,
         r#"[{"path":"+LLTf60neDO7YKZYOOUckwEAAAAAAAAA","checksum":1418851811}],"#,
-        r#""keys_lost":false}"#
+        r#""keys_lost":false,"rows":1}"#
     );
     assert_eq!(text.replace(path, &keys).replace(&state.snapshot, "ID"), expected);
-    *text = text.replace(r#""version":1"#, r#""version":2"#);
+    *text = text.replace(r#""version":1"#, r#""version":3"#);
     assert_eq!(code(State::read(&table)), "ICEBERG_TABLE_INVALID");
+}
+
+#[test]
+fn only_an_outside_change_of_rows_is_an_incident() {
+    let lake = Lake::with_key(&[1]);
+    let mut writer = lake.write([row(1, "a"), row(2, "b")]);
+    lake.compact_outside();
+    commit(&mut writer);
+    assert!(writer.incidents().is_empty());
+    // This commit calls itself a compaction, so only the number of rows reveals it.
+    lake.delete_first_rows_outside();
+    for _ in 0..2 {
+        assert_eq!(lake.write([]).incidents().outside_changes, 1);
+    }
+    lake.compact_outside();
+    lake.edit_metadata(|metadata| {
+        let newest = metadata["snapshots"].as_array_mut().unwrap().last_mut().unwrap();
+        newest["summary"]["operation"] = "overwrite".into();
+    });
+    assert_eq!(lake.write([]).incidents().outside_changes, 2);
+}
+
+#[test]
+fn a_draft_that_has_lost_a_file_is_never_published() {
+    let lake = Lake::with_key(&[1]);
+    let mut writer = lake.write([row(1, "old")]);
+    let published = lake.paths("data");
+    writer.insert(row(1, "new")).unwrap();
+    writer.commit_draft(Properties::new()).unwrap();
+    let drafted = lake.paths("data").into_iter().find(|path| !published.contains(path));
+    lake.storage().delete(&drafted.unwrap()).unwrap();
+    assert_eq!(code(writer.commit(Properties::new())), "ICEBERG_UNAVAILABLE");
+    assert_eq!(lake.write([]).incidents().lost_drafts, 1);
+    assert_eq!(lake.rows(), [row(1, "old")]);
 }

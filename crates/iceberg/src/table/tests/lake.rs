@@ -68,10 +68,14 @@ pub(super) fn code<T>(result: Result<T>) -> &'static str {
 
 impl Lake {
     pub(super) fn new(schema: &Schema) -> Arc<Self> {
+        Self::designed(schema, &Design::default())
+    }
+
+    pub(super) fn designed(schema: &Schema, design: &Design) -> Arc<Self> {
         let folder = TempDir::new().unwrap();
         let catalog = in_folder(folder.path());
         let name = TableName::new("shop", "orders");
-        catalog.create(&name, schema, &Properties::new()).unwrap();
+        catalog.create(&name, schema, design, &Properties::new()).unwrap();
         Arc::new(Self {
             folder,
             catalog,
@@ -91,7 +95,14 @@ impl Lake {
     }
 
     pub(super) fn options(&self) -> TableOptions {
-        TableOptions::new(self.folder.path().into())
+        let index_folder = Some(self.folder.path().join("indexes"));
+        TableOptions { index_folder, ..TableOptions::new(self.folder.path().into()) }
+    }
+
+    pub(super) fn keeping(&self, snapshots: usize) -> TableOptions {
+        let mut options = self.options();
+        options.retention.max_count = Some(snapshots);
+        options
     }
 
     pub(super) fn open(self: &Arc<Self>, options: TableOptions) -> Result<TableWriter> {
@@ -177,7 +188,7 @@ impl Lake {
         let header = NewManifest {
             path: &path,
             schema: metadata.schema(),
-            partition_spec_id: 0,
+            spec: &Default::default(),
             content,
             snapshot_id,
             sequence_number,
@@ -260,9 +271,10 @@ impl Catalog for Lake {
         &self,
         name: &TableName,
         schema: &Schema,
+        design: &Design,
         properties: &Properties,
     ) -> Result<LoadedTable> {
-        self.catalog.create(name, schema, properties)
+        self.catalog.create(name, schema, design, properties)
     }
 
     fn drop_table(&self, name: &TableName) -> Result<()> {

@@ -8,8 +8,12 @@ use twox_hash::XxHash3_128;
 use super::lake::{Lake, code, commit, row};
 use crate::catalog::Catalog;
 use crate::format::encode_manifest_list;
-use crate::maintenance::plan_expiry;
+use crate::maintenance::{Retention, plan_expiry};
 use crate::table::TableOptions;
+
+fn aged(age: Duration) -> Retention {
+    Retention { max_age: Some(age), ..Retention::default() }
+}
 
 /// Runs 1,000 rounds at the scale of `make test-full`.
 #[test]
@@ -21,7 +25,7 @@ fn repeated_updates_keep_the_files_and_their_size_bounded() {
     let mut expected: Vec<_> = (0..5000).map(|id| version(id, 0)).collect();
     lake.write(expected.clone());
     let fresh_bytes = lake.summary("total-files-size");
-    let mut writer = lake.open(TableOptions { max_snapshots: 10, ..lake.options() }).unwrap();
+    let mut writer = lake.open(lake.keeping(10)).unwrap();
     for round in 1..=highwater_testkit::cases(200).into() {
         for id in (0..10).chain((0..30).map(|step| (round * 30 + step) * 7919 % 5000)) {
             expected[id as usize] = version(id, round);
@@ -58,7 +62,7 @@ fn only_own_unreferenced_files_are_deleted() {
             metadata["properties"]["gc.enabled"] = is_enabled.to_string().into()
         });
         assert_eq!(lake.paths("data").len(), kept.len() + 1);
-        let mut writer = lake.open(TableOptions { max_snapshots: 1, ..lake.options() }).unwrap();
+        let mut writer = lake.open(lake.keeping(1)).unwrap();
         writer.truncate().unwrap();
         commit(&mut writer);
         writer.maintain().unwrap();
@@ -77,7 +81,7 @@ fn a_snapshot_ages_from_the_commit_that_replaced_it() {
     let mut metadata = lake.table().metadata;
     metadata.snapshots[0].timestamp_ms = 0;
     metadata.snapshots[1].timestamp_ms = 10_000;
-    let expired = |now_ms| plan_expiry(&metadata, 100, Duration::from_secs(1), now_ms);
+    let expired = |now_ms| plan_expiry(&metadata, aged(Duration::from_secs(1)), now_ms);
     assert!(expired(10_999).is_empty());
     assert_eq!(expired(11_100), [metadata.snapshots[0].snapshot_id]);
 }
@@ -87,8 +91,9 @@ fn old_rows_are_removed_from_a_table_that_is_idle_since_a_restart() {
     let lake = Lake::with_key(&[1]);
     lake.write([row(1, "old")]);
     lake.write([row(1, "new")]);
-    let restart = |max_snapshot_age| {
-        let mut writer = lake.open(TableOptions { max_snapshot_age, ..lake.options() }).unwrap();
+    let restart = |age| {
+        let mut writer =
+            lake.open(TableOptions { retention: aged(age), ..lake.options() }).unwrap();
         writer.maintain().unwrap();
         writer.metadata().last_sequence_number
     };
@@ -120,4 +125,39 @@ fn a_manifest_list_that_ends_after_its_header_is_not_an_empty_table() {
     let snapshot = writer.metadata().current_snapshot().unwrap();
     lake.overwrite(&snapshot.manifest_list, encode_manifest_list(snapshot, &[]).unwrap());
     assert_eq!(code(lake.open(lake.options())), "ICEBERG_TABLE_INVALID");
+}
+
+#[test]
+fn erasure_waits_for_its_age_across_restarts_and_then_leaves_no_value() {
+    for drops_column in [false, true] {
+        let lake = Lake::with_key(&[1]);
+        lake.write([row(1, "kept"), row(2, "secret")]);
+        let open = |hours| {
+            let erasure_age = Some(Duration::from_hours(hours));
+            lake.open(TableOptions { erasure_age, ..lake.keeping(1) }).unwrap()
+        };
+        // A file's statistics have the value without compression.
+        let has_secret = || {
+            lake.paths("data").iter().any(|path| {
+                lake.storage().read(path).unwrap().windows(6).any(|bytes| bytes == b"secret")
+            })
+        };
+        let mut writer = open(1);
+        let mut schema = writer.schema().clone();
+        schema.fields.pop();
+        if drops_column { writer.alter(schema, vec![1], &[]) } else { writer.delete(row(2, "")) }
+            .unwrap();
+        commit(&mut writer);
+        let rows = lake.rows();
+        open(1).maintain().unwrap();
+        assert!(has_secret());
+        let set_gc =
+            |value: &str| lake.edit_metadata(|it| it["properties"]["gc.enabled"] = value.into());
+        set_gc("false");
+        assert!(open(1).erasure_obstacle().is_some());
+        set_gc("true");
+        open(0).maintain().unwrap();
+        assert!(!has_secret());
+        assert_eq!((lake.rows(), open(0).erasure_obstacle()), (rows, None));
+    }
 }

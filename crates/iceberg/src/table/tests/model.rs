@@ -43,6 +43,7 @@ struct Round {
     faults: Vec<Fault>,
     restart: bool,
     maintain: bool,
+    is_draft: bool,
 }
 
 fn round() -> impl Strategy<Value = Round> {
@@ -64,8 +65,14 @@ fn round() -> impl Strategy<Value = Round> {
         Fault::CrashBefore,
         Fault::CrashAfter,
     ]);
-    (vec(step, 0..20), vec(fault, 0..4), proptest::bool::weighted(0.2), any::<bool>())
-        .prop_map(|(steps, faults, restart, maintain)| Round { steps, faults, restart, maintain })
+    (vec(step, 0..20), vec(fault, 0..4), proptest::bool::weighted(0.2), any::<[bool; 2]>())
+        .prop_map(|(steps, faults, restart, [maintain, is_draft])| Round {
+            steps,
+            faults,
+            restart,
+            maintain,
+            is_draft,
+        })
 }
 
 #[derive(Clone, Default)]
@@ -205,14 +212,10 @@ impl Model {
 
 fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usize) {
     let lake = Lake::new(&schema(&[Type::Int, Type::Int], &[]));
-    let options = TableOptions {
-        rewrite_files,
-        buffer_bytes,
-        max_snapshots: 3,
-        target_file_bytes: 1500,
-        ..lake.options()
-    };
+    let options =
+        TableOptions { rewrite_files, buffer_bytes, target_file_bytes: 1500, ..lake.keeping(3) };
     let mut model = Model::default();
+    let mut published = Vec::new();
     let mut writer = lake.open(options.clone()).unwrap();
     for (number, round) in rounds.iter().enumerate() {
         let checkpoint = number.to_string();
@@ -223,7 +226,9 @@ fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usi
             for step in first.into_iter().chain(&round.steps) {
                 next.apply(step, &mut writer, &lake).unwrap();
             }
-            let committed = writer.commit([("round".into(), checkpoint.clone())].into());
+            let commit =
+                if round.is_draft { TableWriter::commit_draft } else { TableWriter::commit };
+            let committed = commit(&mut writer, [("round".into(), checkpoint.clone())].into());
             let result = committed
                 .clone()
                 .and_then(|()| if round.maintain { writer.maintain() } else { Ok(()) });
@@ -236,12 +241,16 @@ fn check(rounds: &[Round], has_key: bool, rewrite_files: bool, buffer_bytes: usi
             }
             if lake.table().metadata.properties.get("round") == Some(&checkpoint) {
                 model = next;
+                if !round.is_draft {
+                    published = model.visible();
+                }
                 break;
             }
             assert!(committed.is_err());
-            assert_eq!(lake.rows(), model.visible(), "before round {number}");
+            assert_eq!(lake.rows(), published, "before round {number}");
         }
-        assert_eq!(lake.rows(), model.visible(), "after round {number}");
+        assert_eq!(lake.rows(), published, "after round {number}");
+        assert!(writer.incidents().is_empty());
     }
 
     for snapshot in lake.table().metadata.snapshots {

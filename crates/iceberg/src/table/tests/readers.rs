@@ -99,6 +99,7 @@ fn pyiceberg_finds_the_extremes_of_every_type_also_after_widening() {
         assert_eq!(lake.summary("total-delete-files"), delete_files);
         assert_eq!(lake.rows(), [typed_row(-2), nulls.clone(), typed_row(3)]);
         assert_eq!(keys_where(&lake, &filters), [vec![-2, 0, 3], vec![0], vec![-2], vec![3]]);
-        writer.maintain().unwrap();
+        writer.contents.rewrite(&writer.contents.files.ids(), &[]).unwrap();
+        commit(&mut writer);
     }
 }

@@ -3,7 +3,7 @@
 use super::lake::{Lake, code, commit, row, schema, sorted};
 use crate::catalog::Catalog;
 use crate::data::{RowReader, Value};
-use crate::format::Type;
+use crate::format::{Design, PartitionField, SortField, Transform, Type};
 use crate::table::{TableOptions, scan};
 
 #[test]
@@ -124,4 +124,68 @@ fn the_widest_postgres_table_can_be_reopened() {
     let rows = [1, 2].map(|number| vec![Value::Integer(number); 1600]);
     rows.iter().for_each(|row| drop(lake.write([row.clone()])));
     assert_eq!(lake.rows(), rows);
+}
+
+#[test]
+fn a_saved_index_is_used_unless_it_is_damaged() {
+    let lake = Lake::with_key(&[1]);
+    lake.write((0..9).map(|id| row(id, "a")));
+    let path = lake.paths("data").remove(0);
+    let content = lake.storage().read(&path).unwrap();
+    lake.overwrite(&path, Vec::new());
+    lake.write([row(0, "b")]);
+    lake.overwrite(&path, content.into());
+    let list = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    for file in list(lake.options().index_folder.unwrap()).flat_map(list) {
+        if file.extension().unwrap() == "run" {
+            std::fs::write(file, [0; 24]).unwrap();
+        }
+    }
+    lake.write([row(1, "b")]);
+    assert_eq!(
+        lake.rows(),
+        Vec::from_iter((0..9).map(|id| row(id, if id < 2 { "b" } else { "a" })))
+    );
+}
+
+#[test]
+fn rows_move_between_partitions_and_each_file_stays_sorted() {
+    let field = PartitionField {
+        source_id: 2,
+        field_id: 1000,
+        name: "c 2".into(),
+        transform: Transform::Identity,
+    };
+    let design = Design { partition: vec![field], sort: vec![SortField::new(1, true)] };
+    let lake = Lake::designed(&schema(&[Type::Long, Type::String], &[1]), &design);
+    let mut expected = std::collections::BTreeMap::new();
+    for round in 0..12 {
+        let rows = (0..20)
+            .map(|n| (n * 7 + round) % 50)
+            .map(|id| (id, row(id, ["a", "b", "c"][(id + round) as usize % 3])));
+        expected.extend(rows.clone());
+        let mut writer = lake.write(rows.map(|(_, row)| row));
+        writer.maintain().unwrap();
+        let arrangement = &writer.contents.arrangement;
+        for file in writer.contents.files.data.values() {
+            let mut reader = file.open(lake.storage(), &writer.schema().fields).unwrap();
+            let rows: Vec<_> = (0..file.rows).map(|at| reader.read(at).unwrap().to_vec()).collect();
+            assert!(rows.iter().all(|row| arrangement.partition_of(row) == file.partition));
+            assert!(rows.is_sorted_by(
+                |a, b| matches!((&a[0], &b[0]), (Value::Integer(a), Value::Integer(b)) if a > b)
+            ));
+        }
+        assert!((3..=12).contains(&lake.summary("total-data-files")));
+    }
+    assert_eq!(lake.rows(), sorted(expected.into_values().collect()));
+}
+
+#[test]
+fn a_search_by_foreign_key_reports_texts_that_a_collation_may_find_equal() {
+    for (other, is_partial) in [("f", false), ("E", true), ("e ", true), ("é", true)] {
+        let lake = Lake::with_key(&[1]);
+        let mut writer = lake.write([row(1, "e"), row(2, other)]);
+        let found = writer.find_referring(&[2], &[row(0, "x"), row(0, "e")], &[]).unwrap();
+        assert_eq!((found.rows, found.is_partial), (vec![(1, row(1, "e"))], is_partial), "{other}");
+    }
 }

@@ -1,0 +1,39 @@
+//! Chooses among the storage credentials in a catalog's description of a table.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::format::TableMetadata;
+use crate::storage::{Lease, Renewal, Storage};
+
+/// An entry of `storage-credentials`.
+#[derive(Deserialize)]
+pub(super) struct StorageCredential {
+    prefix: String,
+    config: Value,
+}
+
+/// Gives each of a table's folders the credential with the longest prefix, or else that in `config`.
+pub(super) fn lease_all(
+    storage: &Storage,
+    table: &TableMetadata,
+    config: &Value,
+    credentials: &[StorageCredential],
+    renewal: &Renewal,
+) {
+    // Two tables can get different keys under one prefix, so their own folders take precedence.
+    let own = [table.location.clone(), table.folder("data"), table.folder("metadata")];
+    for folder in credentials.iter().map(|credential| &credential.prefix).chain(&own) {
+        let path = format!("{folder}/");
+        let matching = credentials.iter().filter(|credential| path.starts_with(&credential.prefix));
+        let chosen = matching.max_by_key(|it| it.prefix.len()).map_or(config, |it| &it.config);
+        let setting = |key: &str| {
+            // A token belongs to its own keys, whereas the endpoint and the region are shared.
+            let general = config[key].as_str().filter(|_| !key.starts_with("s3.session-token"));
+            chosen[key].as_str().or(general).map(str::to_owned)
+        };
+        if let Some(lease) = Lease::read(setting, renewal) {
+            storage.lease(folder, lease);
+        }
+    }
+}

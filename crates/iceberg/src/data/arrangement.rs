@@ -1,0 +1,163 @@
+//! Computes a row's partition, and its place in the table's sort order.
+
+use std::cmp::Ordering;
+
+use jiff::SignedDuration;
+use jiff::civil::date;
+
+use super::Value;
+use super::bounds::encode;
+use crate::error::{Error, Result};
+use crate::format::{
+    Partition, PartitionField, PartitionValue, Schema, SortField, TableMetadata, Transform, Type,
+};
+
+const HOUR_MICROS: i64 = 3_600_000_000;
+
+#[derive(PartialEq)]
+struct PartitionColumn {
+    column: usize,
+    transform: Transform,
+    is_date: bool,
+}
+
+#[derive(PartialEq)]
+struct SortColumn {
+    column: usize,
+    is_descending: bool,
+    has_nulls_first: bool,
+}
+
+/// A table's partition spec and sort order, for the rows of one schema.
+#[derive(PartialEq)]
+pub(crate) struct Arrangement {
+    pub(crate) spec_id: i32,
+    /// `None` if the rows are not sorted.
+    pub(crate) sort_order_id: Option<i32>,
+    partition: Vec<PartitionColumn>,
+    sort: Vec<SortColumn>,
+}
+
+impl Arrangement {
+    /// Ignores a sort order that it cannot follow, which the specification allows.
+    pub(crate) fn new(metadata: &TableMetadata, schema: &Schema) -> Result<Self> {
+        let position = |id| schema.fields.iter().position(|field| field.id == id);
+        let spec = metadata.spec(metadata.default_spec_id, schema)?;
+        let partition_column = |field: &PartitionField| {
+            let column = position(field.source_id).ok_or_else(|| {
+                Error::Invalid(format!("partition field {} has no column", field.name))
+            })?;
+            let is_date = schema.fields[column].kind == Type::Date;
+            Ok(PartitionColumn { column, transform: field.transform, is_date })
+        };
+        let sort_column = |field: &SortField| {
+            Some(SortColumn {
+                column: position(field.source_id).filter(|_| field.is_identity())?,
+                is_descending: field.is_descending(),
+                has_nulls_first: field.has_nulls_first(),
+            })
+        };
+        let order = metadata.sort_order();
+        let sort =
+            order.fields.iter().map(sort_column).collect::<Option<Vec<_>>>().unwrap_or_default();
+        Ok(Self {
+            spec_id: spec.id,
+            sort_order_id: (!sort.is_empty()).then_some(order.order_id),
+            partition: spec.fields.iter().map(partition_column).collect::<Result<_>>()?,
+            sort,
+        })
+    }
+
+    /// Returns true if rows can be written in any order.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.partition.is_empty() && self.sort.is_empty()
+    }
+
+    pub(crate) fn partition_of(&self, row: &[Value]) -> Partition {
+        let values = self.partition.iter().map(|field| field.apply(&row[field.column]));
+        Partition { spec_id: self.spec_id, values: values.collect() }
+    }
+
+    pub(crate) fn compare(&self, left: &[Value], right: &[Value]) -> Ordering {
+        let compare = |key: &SortColumn| {
+            let null = if key.has_nulls_first { Ordering::Less } else { Ordering::Greater };
+            match (&left[key.column], &right[key.column]) {
+                (Value::Null, Value::Null) => Ordering::Equal,
+                (Value::Null, _) => null,
+                (_, Value::Null) => null.reverse(),
+                (left, right) if key.is_descending => right.compare(left),
+                (left, right) => left.compare(right),
+            }
+        };
+        self.sort.iter().map(compare).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    }
+}
+
+impl PartitionColumn {
+    fn apply(&self, value: &Value) -> PartitionValue {
+        let days = |time: i64| if self.is_date { time } else { time.div_euclid(24 * HOUR_MICROS) };
+        PartitionValue::Integer(match (self.transform, value) {
+            (_, Value::Null) => return PartitionValue::Null,
+            // An `int` is hashed as a `long`, so that widening it moves no row.
+            (Transform::Bucket(count), _) => {
+                ((murmur3(&encode(value, &Type::Long)) & i32::MAX) % count).into()
+            }
+            (Transform::Identity, Value::Integer(number)) => *number,
+            (Transform::Hour, Value::Integer(time)) => time.div_euclid(HOUR_MICROS),
+            (Transform::Day, Value::Integer(time)) => days(*time),
+            (Transform::Month, Value::Integer(time)) => months(days(*time)),
+            (Transform::Year, Value::Integer(time)) => months(days(*time)).div_euclid(12),
+            (_, Value::Boolean(flag)) => return PartitionValue::Boolean(*flag),
+            (_, Value::Bytes(text)) => {
+                return PartitionValue::Text(String::from_utf8_lossy(text).into_owned());
+            }
+            _ => return PartitionValue::Null,
+        })
+    }
+}
+
+/// Converts days since 1970 to months since 1970.
+fn months(days: i64) -> i64 {
+    let day =
+        date(1970, 1, 1).saturating_add(SignedDuration::from_secs(days.saturating_mul(86_400)));
+    (i64::from(day.year()) - 1970) * 12 + i64::from(day.month()) - 1
+}
+
+/// The 32-bit Murmur3 hash for x86 with seed 0, which the specification prescribes for buckets.
+fn murmur3(bytes: &[u8]) -> i32 {
+    let scramble =
+        |word: u32| word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
+    let (words, tail) = bytes.as_chunks();
+    let mut hash = words.iter().fold(0_u32, |hash, word| {
+        (hash ^ scramble(u32::from_le_bytes(*word)))
+            .rotate_left(13)
+            .wrapping_mul(5)
+            .wrapping_add(0xe654_6b64)
+    });
+    hash ^= scramble(tail.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte)));
+    hash ^= bytes.len() as u32;
+    hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
+    hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
+    (hash ^ hash >> 16).cast_signed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hashes_are_those_of_the_specification() {
+        let hashes = [Value::Integer(34), Value::Decimal(1420), "iceberg".into()]
+            .map(|value| murmur3(&encode(&value, &Type::Long)));
+        assert_eq!(hashes, [2_017_239_379, -500_754_589, 1_210_000_089]);
+    }
+
+    #[test]
+    fn a_time_before_1970_is_rounded_down() {
+        for transform in [Transform::Year, Transform::Month, Transform::Day, Transform::Hour] {
+            let field = PartitionColumn { column: 0, transform, is_date: false };
+            let values = [-1, 0].map(|micros| field.apply(&Value::Integer(micros)));
+            assert_eq!(values, [-1, 0].map(PartitionValue::Integer), "{transform}");
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Extends "caught up" to the tables whose changes readers do not see yet (rule U7).
+
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use highwater_control::connector::Connectors;
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Refill, TargetCheck, TargetState, incomplete};
+use highwater_control::selection::Narrowing;
+use highwater_control::server::status::{task_fact, telling};
+use highwater_control::server::{Server, path};
+use highwater_control::text::{safe, shell_word};
+use highwater_verify::Database;
+use serde_json::Value;
+
+use super::lake::LakeReader;
+
+/// The time for which a table may stay held after the sink has caught up.
+const TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(super) struct Published<'a> {
+    pub(super) refill: Refill<'a>,
+    pub(super) lake: Option<&'a LakeReader>,
+    pub(super) sink_config: &'a Value,
+    /// The time spent waiting for the sink, without that for the source's snapshots.
+    pub(super) waited: Duration,
+}
+
+impl Published<'_> {
+    async fn held_table(
+        &self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+    ) -> Result<Option<String>, CommandError> {
+        let Some(lake) = self.lake else {
+            let status = api.get(&path(names.sink, "/status")).await?;
+            let held = task_fact(telling(&status), "tables_held");
+            return Ok(held.and_then(|list| list.split(", ").next()).map(str::to_owned));
+        };
+        let tables = lake.pending_tables()?;
+        if tables.is_empty() {
+            return Ok(None);
+        }
+        let narrowing = Narrowing::load(api, names.source, self.sink_config).await?;
+        Ok(tables.into_iter().find(|table| narrowing.selects(table)))
+    }
+}
+
+#[async_trait(?Send)]
+impl TargetCheck for Published<'_> {
+    async fn check(
+        &mut self,
+        api: &dyn Server,
+        names: Connectors<'_>,
+        source: Option<&mut Database>,
+        offset: Option<u64>,
+    ) -> Result<TargetState, CommandError> {
+        /// The time after which the caller waits for a new barrier, because a snapshot may have begun.
+        const TURN: Duration = Duration::from_secs(10);
+        let began = Instant::now();
+        while let Some(table) = self.held_table(api, names).await? {
+            if self.waited >= TIMEOUT {
+                let what = format!("the copy of {table} still waits for the end of a snapshot");
+                let remedy = format!(
+                    "run highwater snapshot {} {}",
+                    shell_word(names.source),
+                    shell_word(&table)
+                );
+                return Err(incomplete(&what, safe(remedy)));
+            }
+            if began.elapsed() >= TURN {
+                self.waited += TURN;
+                return Ok(TargetState::Unsettled);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.refill.check(api, names, source, offset).await
+    }
+}

@@ -1,0 +1,118 @@
+//! Continues without a table that fails, and frees a full disk.
+//!
+//! While a table is stopped, the others commit but the ledger does not. That is the state after a
+//! crash within a round, so the table catches up when the task starts again.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater_connector::{ConnectorError, Retry};
+
+use super::Lake;
+use crate::error::UNAVAILABLE;
+use crate::format::now_ms;
+use crate::sink::errors::{RECORD, Result, concerns_table, interrupted};
+use crate::table::{TableOptions, TableWriter};
+
+/// The shortest time before a table is tested whose error needs an operator.
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
+/// The free space below which a failure counts as a full disk, even with small files.
+const MIN_FREE_BYTES: u64 = 64 << 20;
+
+pub(in crate::sink) struct Stop {
+    pub(in crate::sink) error: ConnectorError,
+    /// `None` for a bad record, which only other settings can pass.
+    test_at: Option<Instant>,
+}
+
+impl Lake {
+    /// Gives up a table's uncommitted changes. Returns the error if it must end the task.
+    pub(in crate::sink) fn stop_table(
+        &mut self,
+        source: &str,
+        error: ConnectorError,
+    ) -> Result<()> {
+        if !self.settings.isolates_tables || !concerns_table(&error) || self.is_full(&error) {
+            return Err(error);
+        }
+        if self.stopped.contains_key(source) {
+            return Ok(());
+        }
+        let since_ms = self.state.freeze()?;
+        // A test can pass although the table fails again, and each restart reads more records.
+        let age = Duration::from_millis(now_ms().saturating_sub(since_ms).max(0).cast_unsigned());
+        let shortest = if error.retry == Retry::Never { MIN_PAUSE } else { Duration::ZERO };
+        let test_at =
+            (error.code != RECORD).then(|| Instant::now() + age.clamp(shortest, MAX_PAUSE));
+        let error = error.of(&self.settings.connector);
+        tracing::error!(table = source, %error, "the table is stopped, and the others continue");
+        self.mirrors.remove(source);
+        self.stopped.insert(source.to_owned(), Stop { error, test_at });
+        Ok(())
+    }
+
+    /// Ends the task if a stopped table can be written again, or if no other table is left.
+    pub(in crate::sink) fn test_stopped(&mut self, has_caught_up: bool) -> Result<()> {
+        if has_caught_up {
+            self.state.forget_stop();
+        }
+        for (source, stop) in &self.stopped {
+            if has_caught_up && self.mirrors.is_empty() {
+                return Err(stop.error.clone());
+            }
+            if stop.test_at.is_some_and(|at| at <= Instant::now()) && self.test(source).is_ok() {
+                return Err(interrupted(format!(
+                    "table {source} is tried again after: {}",
+                    stop.error.what
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn test(&self, source: &str) -> Result<()> {
+        let Some(mut writer) = self.reopen(source, self.settings.table_options.clone())? else {
+            return Ok(());
+        };
+        writer.check_files()?;
+        Ok(writer.fence()?)
+    }
+
+    fn reopen(&self, source: &str, options: TableOptions) -> Result<Option<TableWriter>> {
+        let Some(table) = self.catalog.load(&self.settings.table_name(source))? else {
+            return Ok(None);
+        };
+        self.own_checkpoint(source, &table)?;
+        Ok(Some(TableWriter::open(Arc::clone(&self.catalog), table, options)?))
+    }
+
+    /// The file that did not fit has been removed, so a full disk can have some room again.
+    fn is_full(&self, error: &ConnectorError) -> bool {
+        let needed = MIN_FREE_BYTES.max(2 * self.settings.table_options.target_file_bytes);
+        error.code == UNAVAILABLE
+            && self.settings.target.free_bytes().is_some_and(|free| free < needed)
+    }
+
+    /// Frees space for the next task if a full disk has ended this one.
+    pub(in crate::sink) fn reclaim(&mut self, error: &ConnectorError) {
+        if !self.is_full(error) {
+            return;
+        }
+        tracing::warn!("the disk is full, so snapshots expire unless a setting retains them");
+        self.mirrors.clear();
+        let sources = self.state.ledger.tables.keys();
+        // An expiry is a commit, for which the earlier metadata files make room.
+        let names = sources.clone().map(|source| self.settings.table_name(source));
+        names.chain([self.settings.state_table()]).for_each(|name| drop(self.catalog.trim(&name)));
+        let mut options = self.settings.table_options.clone();
+        options.retention.default_age = Duration::ZERO;
+        for source in sources {
+            let reclaim =
+                |writer: Option<TableWriter>| writer.map_or(Ok(()), |mut it| Ok(it.reclaim()?));
+            if let Err(error) = self.reopen(source, options.clone()).and_then(reclaim) {
+                tracing::warn!(table = source, %error, "no space was freed");
+            }
+        }
+    }
+}

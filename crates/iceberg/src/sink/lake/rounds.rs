@@ -1,0 +1,155 @@
+//! Commits and maintains the tables, several at a time if their storage is remote.
+
+use highwater_cdc::apply::Applied;
+use parking_lot::Mutex;
+
+use super::Lake;
+use crate::sink::errors::Result;
+use crate::sink::ledger::Entry;
+use crate::sink::mirror::{Mirror, RoundEnd};
+
+/// The number of tables that one call of [`Lake::check`] loads.
+const CHECKED_AT_ONCE: usize = 10;
+const PARALLEL_TABLES: usize = 12;
+
+/// Reports progress, and fails if the task has stopped.
+type Step<'a> = &'a (dyn Fn() -> Result<()> + Sync);
+
+impl Lake {
+    /// Writes the largest buffers to files until the rest fits into the memory budget.
+    pub(in crate::sink) fn limit_memory(&mut self) -> Result<()> {
+        let mut total: usize =
+            self.mirrors.values().map(|mirror| mirror.writer.buffered_bytes()).sum();
+        while total > self.settings.memory_bytes {
+            let largest = self.mirrors.iter_mut().max_by_key(|(_, it)| it.writer.buffered_bytes());
+            let Some((source, Mirror { writer, .. })) = largest else { break };
+            total = total.saturating_sub(writer.buffered_bytes());
+            let source = source.clone();
+            writer.flush().or_else(|error| self.stop_table(&source, error.into()))?;
+        }
+        Ok(())
+    }
+
+    /// Runs `work` on the chosen tables, and stops those for which it fails.
+    fn for_tables(
+        &mut self,
+        is_chosen: impl Fn(&Mirror, &Entry) -> bool,
+        work: impl Fn(&mut Mirror, &mut Entry) -> Result<()> + Sync,
+    ) -> Result<()> {
+        // Both maps have the same order, and every open table has an entry.
+        let mut entries = self.state.ledger.tables.iter_mut();
+        let tables = self.mirrors.iter_mut().filter_map(|(source, mirror)| {
+            let (_, entry) = entries.find(|(name, _)| *name == source)?;
+            is_chosen(mirror, entry).then_some((mirror, entry))
+        });
+        let queue = Mutex::new(tables.collect::<Vec<_>>().into_iter());
+        let threads = if self.settings.target.is_local() {
+            1
+        } else {
+            queue.lock().len().min(PARALLEL_TABLES)
+        };
+        let failures = Mutex::new(Vec::new());
+        let next = || queue.lock().next();
+        let span = tracing::Span::current();
+        let (catalog, settings) = (&*self.catalog, &*self.settings);
+        let serve = || {
+            let _entered = span.enter();
+            while let Some((mirror, entry)) = next() {
+                let Err(error) = work(mirror, entry) else { continue };
+                // In an outage, each further table would wait for its own timeout.
+                let is_fatal =
+                    !settings.isolates_tables || catalog.peek(&settings.state_table()).is_err();
+                failures.lock().push((mirror.checkpoint.source.clone(), error, is_fatal));
+                if is_fatal {
+                    *queue.lock() = Vec::new().into_iter();
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            // If no further thread can start, this one does all the work.
+            (1..threads).for_each(|_| drop(std::thread::Builder::new().spawn_scoped(scope, serve)));
+            serve();
+        });
+        drop(queue);
+        failures.into_inner().into_iter().try_for_each(|(source, error, is_fatal)| {
+            if is_fatal { Err(error) } else { self.stop_table(&source, error) }
+        })
+    }
+
+    /// Commits each changed table, and then the ledger.
+    pub(in crate::sink) fn commit(
+        &mut self,
+        applied: &Applied,
+        newest_timestamp: i64,
+        step: Step<'_>,
+    ) -> Result<()> {
+        // All tables were loaded before this check, so a later owner's commit causes a conflict.
+        self.state.confirm(&*self.catalog, &self.settings)?;
+        let next_offset = applied.next_offset.unwrap_or(0);
+        let end = RoundEnd {
+            next_offset,
+            newest_timestamp,
+            source_time_us: self.state.ledger.source_time_us,
+        };
+        let rewrites = self.settings.table_options.rewrite_files;
+        let memory = Mutex::new(());
+        self.for_tables(
+            |mirror, entry| mirror.is_changed || mirror.is_outdated(entry, next_offset),
+            |mirror, entry| {
+                // Only one large table at a time reads its files.
+                let is_heavy = rewrites || mirror.is_migrating || !mirror.writer.has_index();
+                let _turn = (is_heavy && !mirror.writer.is_small()).then(|| memory.lock());
+                step()?;
+                mirror.settle(entry, next_offset - 1)?;
+                mirror.commit(entry, end)
+            },
+        )?;
+        if self.state.ledger.next_offset != applied.next_offset {
+            self.state.forget_stop();
+        }
+        self.state.ledger.set_applied(applied);
+        self.state.commit()
+    }
+
+    /// Compacts and cleans up between two rounds.
+    pub(in crate::sink) fn maintain(&mut self, step: Step<'_>) -> Result<()> {
+        let last_offset = self.state.ledger.next_offset.unwrap_or(0) - 1;
+        let memory = Mutex::new(());
+        self.for_tables(
+            |_, _| true,
+            |mirror, entry| {
+                let _turn = (!mirror.writer.is_small()).then(|| memory.lock());
+                step()?;
+                mirror.writer.maintain()?;
+                mirror.counts.add(&mirror.writer.take_counts());
+                mirror.note_incidents(entry, last_offset);
+                Ok(())
+            },
+        )
+    }
+
+    /// Checks that the target is reachable, and that the next few tables still have their commits.
+    pub(in crate::sink) fn check(&mut self, next_offset: i64) -> Result<()> {
+        self.state.confirm(&*self.catalog, &self.settings)?;
+        let first = if self.next_check < self.mirrors.len() { self.next_check } else { 0 };
+        self.next_check = first + CHECKED_AT_ONCE;
+        let sources: Vec<_> =
+            self.mirrors.keys().skip(first).take(CHECKED_AT_ONCE).cloned().collect();
+        for source in sources {
+            let Some(mirror) = self.mirrors.get_mut(&source) else { continue };
+            match mirror.writer.refresh() {
+                Ok(()) => mirror.note_incidents(self.state.ledger.entry(&source), next_offset - 1),
+                Err(error) => self.stop_table(&source, error.into())?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns each open table with its entry in the ledger.
+    pub(in crate::sink) fn tables(&self) -> impl Iterator<Item = (&String, &Mirror, &Entry)> {
+        let entries = &self.state.ledger.tables;
+        self.mirrors
+            .iter()
+            .filter_map(|(source, mirror)| Some((source, mirror, entries.get(source)?)))
+    }
+}
