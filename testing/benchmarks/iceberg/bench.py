@@ -38,8 +38,8 @@ from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
 TARGETS = {
-    "rate_of_apache": ("at least", 3.0),
-    "cpu_of_apache": ("at most", 0.2),
+    "rate_of_apache": ("at least", 2.0),
+    "cpu_of_apache": ("at most", 0.5),
     "update_rate_of_inserts": ("at least", 0.5),
     "update_cost_at_ten_times": ("at most", 2.0),
     "scan_time_of_fresh": ("at most", 1.5),

@@ -57,12 +57,14 @@ class Scenarios:
     def test_only_a_whole_snapshot_deletes_rows(self):
         self.create()
         self.trail.snapshot("t", {"id": 1, "note": "old"}, {"id": 2, "note": "old"})
+        self.settle()
         self.trail.snapshot("t", {"id": 1, "note": "new"}, ends=False)
         self.trail.write("gap", "t")
         self.trail.write("snapshot_end", "t")
+        self.shows("t", "1 new", "2 old")
         self.trail.snapshot("t", {"id": 1, "note": "newer"}, ends=False)
         self.trail.insert("t", id=3, note="streamed")
-        self.shows("t", "1 newer", "2 old", "3 streamed")
+        self.shows("t", *self.during_snapshot)
         self.restart()
         self.warns("public.t")
         self.trail.write("snapshot_end", "t")
@@ -136,8 +138,8 @@ class Scenarios:
 
 
 class Sql(Scenarios, destination_test.SqlDestination):
-    pass
+    during_snapshot = ("1 newer", "2 old", "3 streamed")
 
 
 class Iceberg(Scenarios, destination_test.IcebergDestination):
-    pass
+    during_snapshot = ("1 new", "2 old")

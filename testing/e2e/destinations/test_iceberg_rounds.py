@@ -150,3 +150,59 @@ class Rounds(destination_test.IcebergDestination):
         self.create()
         self.settle()
         self.assertEqual(self.rows("t"), [{"id": 1, "size": None}])
+
+    def test_a_first_copy_is_marked_and_a_second_read_is_published_with_its_schema(self):
+        def mark():
+            return readers.describe(self.lake / "public/t")["properties"]["highwater.complete"]
+
+        self.trail.snapshot("t", {"id": 1, "note": "7"}, {"id": 2, "note": "8"}, ends=False)
+        self.create({"iceberg.snapshot.max.count": "1"})
+        self.settle()
+        self.assertEqual(mark(), "false")
+        self.trail.write("snapshot_end", "t")
+        self.settle()
+        self.trail.describe("t", "*id integer, note integer")
+        self.trail.write("u", "t", None, {"id": 1, "note": 70})
+        self.shows("t", "1 7", "2 8")
+        with self.lost_commits("highwater"):
+            self.trail.snapshot("t", {"id": 1, "note": 70}, ends=False)
+        self.trail.write("r", "t", after={"id": 2, "note": 80})
+        self.shows("t", "1 7", "2 8")
+        self.assertEqual(mark(), "true")
+        self.trail.write("snapshot_end", "t")
+        self.shows("t", "1 70", "2 80")
+        self.has_no_warning()
+
+    def test_a_bad_record_stops_only_its_table(self):
+        self.trail.describe("t", "*id integer, day date")
+        self.trail.insert("t", id=1, day="2024-01-02")
+        self.insert("a")
+        self.create({"iceberg.failure.scope": "table"})
+        self.settle()
+        self.trail.insert("t", id=2, day="2024-01-03", ends=False)
+        self.trail.insert("t", id=3, day="infinity")
+        self.insert("later")
+        self.warns("public.t is stopped by ICEBERG_RECORD")
+        self.expect("later")
+        self.has("t", "1 2024-01-02")
+        self.assertEqual((self.offset()["kafka_offset"], self.fact("tables_incomplete")), (2, "public.t"))
+        self.paste(self.fact("table_remedy").split("; or ")[0])
+        self.shows("t", "1 2024-01-02", "2 2024-01-03", "3 None")
+        self.has("bag", "a", "later")
+        self.has_no_warning()
+
+    def test_a_stopped_table_catches_up_once_it_is_readable(self):
+        self.trail.insert("t", id=1, note="a")
+        self.insert("a")
+        self.create({"iceberg.failure.scope": "table"})
+        self.settle()
+        damage = self.lake / "public/t/metadata/v99.metadata.json"
+        damage.write_text("{")
+        self.trail.insert("t", id=2, note="b")
+        self.warns("public.t is stopped by ICEBERG_TABLE_INVALID")
+        self.insert("later")
+        self.expect("later")
+        damage.unlink()
+        self.shows("t", "1 a", "2 b")
+        self.has("bag", "a", "later")
+        self.has_no_warning()

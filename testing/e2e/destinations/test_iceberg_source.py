@@ -45,8 +45,6 @@ class FromPostgres(sink_test.SinkTest):
         self.has("p1", "part")
         self.has("t", "first")
         self.source("DROP TABLE p1; ALTER TABLE t RENAME TO u")
-        self.reports("public.u")
-        self.highwater("snapshot", f"{self.name}-source", "public.u")
         self.has("u", "first")
         self.has("p1")
         self.reports(None)

@@ -59,6 +59,11 @@ class LakeTest(unittest.TestCase):
     def verify(self, *flags: str, code: int = 0) -> str:
         return self.cli(["verify", self.source.url(), self.lake.url(), "--recheck=0s", *flags], code)
 
+    def fact(self, name: str, connector: str = "") -> str:
+        """Returns a fact of the sink, or of another connector. A missing one is empty."""
+        tasks = self.server.rest("GET", f"/connectors/{connector or self.sink}/status")["tasks"]
+        return "".join(task.get("highwater", {}).get("facts", {}).get(name, "") for task in tasks)
+
     def stop_sink(self) -> None:
         self.server.rest("PUT", f"/connectors/{self.sink}/stop")
         wait_until(

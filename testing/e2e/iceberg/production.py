@@ -14,6 +14,7 @@ from testing.e2e.verify.engines import PASSWORD, Schema, binary
 from testing.support import iceberg_readers as readers
 from testing.support import processes, remedy
 from testing.support.iceberg_servers.gateway import Gateway, Request
+from testing.support.iceberg_servers.memory_bucket import MemoryBucket
 from testing.support.iceberg_servers.reference import ReferenceCatalog
 from testing.support.iceberg_servers.seaweed import BUCKET, KEY_ID, SECRET_KEY, Seaweed
 from testing.support.server import Server
@@ -176,3 +177,16 @@ class CatalogTest(ProductionTest):
     def prepare_target(self) -> None:
         self.gateway = self.open_gateway(reference().url)
         self.url, self.properties = f"iceberg:{self.gateway.url}", {"uri": reference().url}
+
+
+class MemoryBucketTest(BucketTest):
+    """S3 without a catalog, for tests that count requests or check credentials themselves."""
+
+    def prepare_target(self) -> None:
+        self.bucket = MemoryBucket()
+        self.gateway, for_readers = self.open_gateway(""), self.open_gateway("")
+        self.gateway.rule = for_readers.rule = self.bucket.serve
+        self.url = f"iceberg:s3://{BUCKET}/{self.name}?endpoint={self.gateway.url}"
+        self.secrets = dict(S3_KEYS)
+        keys = {"s3.access-key-id": KEY_ID, "s3.secret-access-key": SECRET_KEY}
+        self.properties = keys | {"s3.endpoint": for_readers.url, "s3.region": "us-east-1"}

@@ -5,6 +5,7 @@
 import functools
 import itertools
 import random
+import shutil
 import threading
 
 from testing.e2e.iceberg.production import S3_KEYS, BucketTest, CatalogTest, ProductionTest, reference, seaweed
@@ -174,10 +175,11 @@ class Bucket(AnyTarget, BucketTest):
         self.assertTrue(any("range" in request.headers for request in self.gateway.requests))
 
     def test_an_outage_in_the_middle_of_a_file_is_not_taken_for_damage(self):
-        self.replicate()
+        self.replicate("--sink-set=iceberg.failure.scope=task")
         self.sql("UPDATE items SET note = (SELECT string_agg(md5(id || '-' || k), '') FROM generate_series(1, 50) k)")
         self.assert_mirrored()
         self.stop_sink()
+        shutil.rmtree(self.server.data / "iceberg-indexes")
         # The footer is in a later block, so the first failing read is that of a page header.
         self.gateway.rule = lambda request: (
             Reply(503) if request.headers.get("range") == "bytes=0-524287" else request.forward()
@@ -207,7 +209,7 @@ class Bucket(AnyTarget, BucketTest):
 
 class Catalog(AnyTarget, CatalogTest):
     def test_a_damaged_manifest_stops_the_sink_until_it_is_restored(self):
-        self.replicate()
+        self.replicate("--sink-set=iceberg.failure.scope=task")
         self.stop_sink()
         manifests = (reference().warehouse / self.name / "items/metadata").glob("*.avro")
         backup = {path: path.read_bytes() for path in manifests}

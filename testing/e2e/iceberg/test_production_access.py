@@ -118,7 +118,7 @@ class Catalog(CatalogTest):
         self.assertEqual(other.requests, [])
 
     def test_a_catalog_cannot_send_the_sink_to_another_folder(self):
-        self.replicate()
+        self.replicate("--sink-set=iceberg.failure.scope=task")
         outside = root() / "outside"
 
         def rule(request):

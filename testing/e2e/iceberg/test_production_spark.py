@@ -7,8 +7,10 @@ import functools
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from testing.e2e.iceberg import partitioned
 from testing.e2e.iceberg.production import CatalogTest, ProductionTest, reference, root
 from testing.support.iceberg_servers.spark import Spark, SparkError
+from testing.support.waiting import wait_until
 
 REWRITE_ALL = ", options => map('rewrite-all', 'true')"
 
@@ -112,6 +114,35 @@ class Maintenance(CatalogTest):
             self.assert_both_readers_agree()
         data, deletes, _manifests = results
         self.assertTrue(data["rewritten_data_files_count"] and deletes["rewritten_delete_files_count"], results)
+
+    def test_a_partitioned_table_is_read_and_compacted(self):
+        def check():
+            self.replicate()
+            for where in ["true", *partitioned.FILTERS]:
+                found = spark().sql(f"SELECT id FROM rest.{self.name}.sales WHERE {where}")
+                expected = self.sql(f"SELECT id FROM sales WHERE {where}").split()
+                self.assertCountEqual([str(row["id"]) for row in found], expected, where)
+
+        self.sql(partitioned.TABLE)
+        self.replicate(*partitioned.SETTINGS)
+        self.sql(partitioned.CHANGES)
+        check()
+        self.call("rewrite_data_files", REWRITE_ALL, "sales")
+        self.sql("DELETE FROM sales WHERE id % 7 = 0")
+        check()
+        self.assertEqual(self.fact("warnings"), "")
+        for change in ("ALTER n TYPE text", "DROP n"):
+            self.sql(f"ALTER TABLE sales {change}")
+            self.replicate()
+        check()
+
+    def test_another_writers_update_is_reported_and_repaired(self):
+        self.replicate()
+        spark().sql(f"UPDATE rest.{self.name}.items SET n = 9 WHERE id = 5")
+        wait_until("it is reported", lambda: "another writer" in self.fact("warnings"), every=0.5)
+        self.cli(["pipeline", "repair", self.name, "--yes"])
+        self.assert_both_readers_agree()
+        wait_until("the warning ends", lambda: not self.fact("warnings"))
 
     def test_the_checkpoint_outlives_its_snapshot(self):
         self.replicate()

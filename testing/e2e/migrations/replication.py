@@ -34,6 +34,13 @@ class Replication:
         self.source, self.target, self.server, self.flags = source, target, server, flags
         self.has_connectors = self.is_running = False
         self.stopped: set[str] = set()
+        self.states: list[dict[str, compare.Contents]] = []
+        self.reads_versions = isinstance(target, Lake)
+
+    def note_state(self) -> None:
+        """Remembers the source's committed rows, which a version of an Iceberg table may show."""
+        if self.reads_versions:
+            self.states.append(compare.read(self.source.engine, default_schema(self.source), self.source.run))
 
     def start(self) -> None:
         """Starts whatever is down."""
@@ -90,6 +97,13 @@ class Replication:
                 target, allows_extra_columns = oracle.without_leftovers(source, target), True
         if found := compare.differences(source, target, excluded, allows_extra_columns):
             raise Mismatch(found)
+        self.assert_right_versions()
+
+    def assert_right_versions(self) -> None:
+        if self.states and self.reads_versions and isinstance(self.target, Lake):
+            found = list(lake_contents.wrong_versions(self.target, default_schema(self.source), self.states))
+            if found:
+                raise Mismatch(found)
 
     def assert_never_logged(self, text: str) -> None:
         """Searches the connector's topics and the server's own log."""

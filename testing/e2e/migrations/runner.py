@@ -14,6 +14,9 @@ from testing.e2e.migrations.statements import preparation
 CHECK_INTERVALS_MS = {"frequent": 100, "rare": 3_600_000}
 # Usually enough for a running pipeline to read the statements so far. No result depends on that.
 WAIT_SECONDS = 0.4
+# PostgreSQL's stream has no trace of these steps, or of partitions that come and go. Until the source's next check, a
+# lake publishes later changes beside the old values, so its versions are read only up to the first such step.
+UNANNOUNCED = ("rewrite", "rename_label", "create_partitioned")
 
 
 @dataclass
@@ -50,11 +53,21 @@ class Run:
                 model, sql = applied(self.model, step)
             except Inapplicable:
                 return
+            if model.is_postgres and step.startswith(UNANNOUNCED):
+                self.pipeline.assert_right_versions()
+                self.pipeline.reads_versions = False
             if self.execute(sql):
                 self.model = model
 
     def execute(self, sql: str) -> bool:
-        is_accepted = self.session.accepts(sql)
+        # MySQL commits each statement of a step, and a lake may publish the state after any of them.
+        is_split = self.pipeline.reads_versions and self.pipeline.source.engine == "mysql"
+        is_accepted = True
+        for part in sql.split("; ") if is_split else [sql]:
+            is_accepted &= self.session.accepts(part)
+            # Within a transaction, PostgreSQL's DDL would block the read, and MySQL's commits.
+            if is_split or self.before_transaction is None or sql == "COMMIT":
+                self.pipeline.note_state()
         self.script += [f"{sql};"] * is_accepted
         return is_accepted
 

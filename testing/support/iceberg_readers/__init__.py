@@ -71,3 +71,13 @@ def describe(table: str | Path, properties: Mapping[str, str] | None = None) -> 
 def rows_at(table: str | Path, snapshot: int) -> list[Row]:
     """Returns the rows of an earlier snapshot."""
     return list(started("pyiceberg").call("pyiceberg", table=str(table), where="", properties={}, snapshot=snapshot))
+
+
+def versions(table: str | Path) -> list[dict[str, Any]]:
+    """Returns the `columns` and `rows` of each retained version that was once current, and whether it `is_complete`."""
+    return list(started("pyiceberg").call("versions", table=str(table)))
+
+
+def planned_files(table: str | Path, where: str) -> int:
+    """Returns the number of data files that PyIceberg reads for a condition."""
+    return int(started("pyiceberg").call("planned_files", table=str(table), where=where))

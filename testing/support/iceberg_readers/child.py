@@ -67,6 +67,21 @@ def describe(table: str, properties: dict[str, str]) -> dict[str, Any]:
     }
 
 
+def versions(table: str) -> list[dict[str, Any]]:
+    loaded = load(table, {})
+    found = []
+    for entry in loaded.history():
+        scan = loaded.scan(snapshot_id=entry.snapshot_id)
+        columns = {field.name: str(field.field_type) for field in scan.projection().fields}
+        is_complete = scan.snapshot().summary["highwater.complete"] != "false"
+        found.append({"columns": columns, "is_complete": is_complete, "rows": scan.to_arrow().to_pylist()})
+    return found
+
+
+def planned_files(table: str, where: str) -> int:
+    return len(list(load(table, {}).scan(row_filter=where).plan_files()))
+
+
 def timed_scan(table: str, summed: str) -> dict[str, float]:
     """Reads every column with PyIceberg. Returns the number of rows, the sum of one column, and the time."""
     began, count, total = time.monotonic(), 0, 0

@@ -50,6 +50,8 @@ class Request:
 class Gateway(ThreadingHTTPServer):
     """`rule` answers each request. If it returns None, the connection is closed without a response."""
 
+    request_queue_size = 64
+
     def __init__(self, upstream: str) -> None:
         (port,) = processes.free_ports(1)
         super().__init__(("127.0.0.1", port), Handler)

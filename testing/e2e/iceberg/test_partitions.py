@@ -1,0 +1,64 @@
+"""Partitions, sort orders and properties, as outside readers see them."""
+
+# suite: part=iceberg/changes
+# suite: part=iceberg/changes-long only=.Long. full
+# suite: part=iceberg/changes-readers only=.Polars. full
+
+import re
+import shutil
+from pathlib import Path
+
+from testing.e2e.iceberg import partitioned
+from testing.e2e.iceberg.lake_test import LakeTest
+from testing.support import iceberg_readers as readers
+
+
+class Partitions(LakeTest):
+    def test_filters_skip_files_and_find_moved_rows(self):
+        self.sql(partitioned.TABLE)
+        self.replicate(*partitioned.SETTINGS)
+        self.sql(partitioned.CHANGES)
+        self.assert_mirrored()
+        table = self.table("sales")
+        self.assertEqual(readers.describe(table)["properties"]["comment"], "sales")
+        for where in partitioned.FILTERS:
+            expected = self.sql(f"SELECT id FROM sales WHERE {where} ORDER BY 1").split()
+            self.assertEqual(self.column("sales", "id", where), list(map(int, expected)), where)
+            self.assertLess(readers.planned_files(table, where), readers.planned_files(table, "true") * 0.7, where)
+
+
+class Polars(Partitions):
+    reader = "polars"
+
+
+class Long(LakeTest):
+    def test_the_design_survives_migrations_and_a_rename(self):
+        self.sql(partitioned.TABLE)
+        self.replicate(*partitioned.SETTINGS)
+        for change in ("ALTER id TYPE bigint, ALTER n TYPE text", "RENAME region TO area", "DROP n", "RENAME TO sold"):
+            self.sql(f"ALTER TABLE sales {change}")
+            self.assert_mirrored()
+        self.assertEqual(readers.planned_files(self.table("sold"), "area = 'eu'"), 4)
+        self.assertEqual(self.fact("warnings"), "")
+
+    def test_a_retyped_partition_column_needs_a_new_table(self):
+        self.sql(f"{partitioned.TABLE}; CREATE TABLE other (id int PRIMARY KEY)")
+        self.replicate(*partitioned.SETTINGS)
+        self.sql("""BEGIN; DELETE FROM sales WHERE id = 1; ALTER TABLE sales ALTER at TYPE timestamptz;
+            DELETE FROM sales WHERE id = 2; COMMIT""")
+        self.assertIn("drop the Iceberg table", self.replicate(code=1))
+        self.assertEqual(len(self.column("sales", "id")), 120)
+        shutil.rmtree(self.table("sales"))
+        self.cli(["connector", "restart", self.sink])
+        self.assert_mirrored()
+
+    def test_a_thousand_partitions_need_little_memory(self):
+        self.sql("CREATE TABLE t (id int PRIMARY KEY, part int, note text)")
+        self.server.kill()
+        self.server.start()
+        self.replicate("--sink-set=iceberg.table.public.t.partition.by=part")
+        self.sql("INSERT INTO t SELECT n, n % 1000, repeat(md5(n::text), 60) FROM generate_series(1, 80000) n")
+        self.replicate()
+        self.assertEqual(self.column("t", "id", "part = 7"), list(range(7, 80000, 1000)))
+        status = Path(f"/proc/{self.server.child.pid}/status").read_text()
+        self.assertLess(int(re.search(r"VmHWM:\s+(\d+)", status)[1]), 300_000)
