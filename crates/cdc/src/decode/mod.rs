@@ -15,8 +15,8 @@ mod overlap;
 
 pub use dedup::{DedupState, LaneMark};
 pub use event::{
-    ChangeEvent, DecodeError, Envelope, Operation, TABLE_HEADER, hw_header, key_columns,
-    stated_format,
+    ChangeEvent, DecodeError, Envelope, Operation, SOURCE_HEADER, TABLE_HEADER, hw_header,
+    key_columns, stated_format,
 };
 pub use image::Image;
 pub use overlap::Overlap;

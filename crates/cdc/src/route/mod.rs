@@ -2,6 +2,7 @@
 //! `schema` and `encode`.
 
 mod records;
+mod tombstone;
 mod topics;
 
 use highwater_connector::ColumnStates;

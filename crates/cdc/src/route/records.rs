@@ -26,6 +26,10 @@ pub struct RecordFactory {
     /// within one generation (rule P4).
     pub generation: Generation,
     values: ValuesEncoder,
+    /// The envelope's `source.connector`.
+    pub(super) connector: &'static str,
+    /// The envelope's `source.name`.
+    pub(super) server: String,
     path: RecordPath,
     has_debezium_defaults: bool,
     /// Whether the key (index 0) and the value (index 1) of heartbeats and similar JSON records
@@ -57,6 +61,8 @@ impl RecordFactory {
                 .map(headers)
                 .unzip(),
             has_schemas: [modes.key_schema, modes.value_schema],
+            connector: format.connector,
+            server: format.server.clone(),
             values: ValuesEncoder::new(format.clone()),
             encoder: JsonEncoder::new(format),
             route,

@@ -43,6 +43,9 @@ pub struct TopicRegistry {
     writers: HashMap<Arc<str>, BTreeSet<String>>,
     /// The topics that may contain the records of more than one table.
     shared: BTreeSet<Arc<str>>,
+    /// The `source.name` of the connector's records. Another connector can route its own to the
+    /// same topics.
+    pub(crate) server: Option<String>,
 }
 
 impl TopicRegistry {
@@ -55,6 +58,7 @@ impl TopicRegistry {
             owners: HashMap::new(),
             writers: HashMap::new(),
             shared: BTreeSet::new(),
+            server: None,
         }
     }
 

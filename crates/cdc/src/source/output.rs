@@ -14,7 +14,6 @@ use highwater_connector::{
 
 use super::{Name, Result, SourceSettings};
 use crate::debezium::side::{self, Notification};
-use crate::decode::TABLE_HEADER;
 use crate::encode::{Encoder as _, Format};
 use crate::repair::{REMOVAL_HEADER, REMOVAL_STATEMENT, Repair};
 use crate::route::{
@@ -180,6 +179,7 @@ impl Output {
         let history = SchemaHistory::new(stored);
         let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new())
             .escaping(settings.options.escapes_topics);
+        topics.server = Some(format.server.clone());
         topics.remember_all(&settings.table_prefix, &history);
         Self {
             records: Vec::new(),
@@ -390,17 +390,9 @@ impl Output {
     ) -> Result<()> {
         let op = Op::<NoRow>::Truncate;
         let change = Change { op, table, row_id: None, origin, source, now_us: now_us() };
-        let appended = self.factory.records(&change, |_| Arc::clone(position), &mut self.records);
-        appended.map_err(|error| self.settings.dialect.transient(error.to_string()))?;
-        if let Some(record) = self.records.last_mut() {
-            (record.partition, record.key) = (Some(partition), Some(key));
-            // The key is already converted, so the record bypasses the converters.
-            (record.value, record.values) = (None, None);
-            record.headers.push((TABLE_HEADER, table_name(table).into()));
-            // A tombstone is the second part of a delete.
-            record.hw.iter_mut().for_each(|hw| hw.part = 1);
-        }
-        Ok(())
+        let appended =
+            self.factory.tombstone(&change, (partition, key), position, &mut self.records);
+        appended.map_err(|error| self.settings.dialect.transient(error.to_string()))
     }
 
     /// Appends the record that makes a repair's sink remove the row with this key. Appends nothing

@@ -35,6 +35,8 @@ pub struct Search {
     /// The names of the database, the schema and the table. `None` if every record of the topic
     /// counts as the table's.
     names: Option<[String; 3]>,
+    /// The `source.name` of the table's records, if it is known.
+    server: Option<String>,
     is_shared: bool,
     position: String,
     generation: Generation,
@@ -50,7 +52,8 @@ impl Search {
         generation: Generation,
     ) -> Self {
         let (topic, names) = (Arc::clone(table.topic()), Some(table.names.clone()));
-        Self { is_shared: topics.is_shared(&topic), topic, names, position, generation }
+        let server = topics.server.clone();
+        Self { is_shared: topics.is_shared(&topic), topic, server, names, position, generation }
     }
 
     /// Reads the table's topic, and sends to `found` the key of each row whose latest record is
@@ -121,6 +124,7 @@ impl Search {
         #[derive(Deserialize)]
         struct Source {
             connector: String,
+            name: Option<String>,
             db: String,
             schema: Option<String>,
             table: String,
@@ -133,6 +137,11 @@ impl Search {
                 (source.db == *database || source.connector == "postgresql")
                     && source.schema.unwrap_or_default() == *schema
                     && source.table == *table
+                    && source
+                        .name
+                        .as_ref()
+                        .zip(self.server.as_ref())
+                        .is_none_or(|(name, own)| name == own)
             }
             // A transform removed the envelope, and may have merged tables.
             Err(_) if value.starts_with(br#"{""#) => false,
@@ -154,7 +163,9 @@ pub async fn find(
     found: mpsc::Sender<Vanished>,
 ) {
     let (position, generation) = began;
-    Search { topic, names: None, is_shared: false, position, generation }.run(store, found).await;
+    Search { topic, names: None, server: None, is_shared: false, position, generation }
+        .run(store, found)
+        .await;
 }
 
 /// Strips the embedded schema or schema registry header from an encoded key or value.
@@ -187,6 +198,7 @@ mod tests {
 
     fn search(names: [&str; 3], others: &[&str]) -> Search {
         let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new());
+        topics.server = Some("shop".to_owned());
         others.iter().for_each(|other| topics.remember(other, "t"));
         let table =
             TableSchema::new(names, topics.claim("own", "t").unwrap(), 1, vec![], Key::None);
@@ -204,6 +216,8 @@ mod tests {
             (&mysql, "mysql", r#""db":"a.b","table":"c""#, true),
             (&mysql, "mysql", r#""db":"a","table":"b.c""#, false),
             (&mysql, "mysql", r#""db":"a.b","table":"C""#, false),
+            (&mysql, "mysql", r#""name":"shop","db":"a.b","table":"c""#, true),
+            (&mysql, "mysql", r#""name":"other","db":"a.b","table":"c""#, false),
             (&other, "sqlserver", r#""db":"d","schema":"s","table":"t""#, true),
             (&other, "sqlserver", r#""db":"e","schema":"s","table":"t""#, false),
             (&other, "postgresql", r#""db":"e","schema":"s","table":"t""#, true),

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_cdc::decode::TABLE_HEADER;
 use highwater_cdc::schema::{CHANGES_REPLACED, Dialect, SchemaChange};
 use highwater_cdc::snapshot::SnapshotEdge;
 use highwater_cdc::task::vanished::Search;
 use highwater_cdc::{Change, Op, Origin, SnapshotMark};
-use highwater_connector::{Generation, Hw, Position, SourceRecord, qualified_name};
+use highwater_connector::{Generation, Hw, Position, SourceRecord};
 use serde::{Deserialize, Serialize};
 
 use super::headers;
@@ -116,16 +115,10 @@ impl Delivery {
         position: &Arc<dyn Position>,
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), OracleError> {
-        self.snapshot_truncate(table, index, layouts, position, out)?;
-        let Some(record) = out.last_mut() else { return Ok(()) };
-        (record.partition, record.key) = (Some(partition), Some(key));
-        // The key is already converted, so the record bypasses the converters.
-        (record.value, record.values) = (None, None);
-        let name = qualified_name(&table.table.owner, &table.table.table);
-        record.headers.push((TABLE_HEADER, name.into()));
-        // A tombstone is the second part of a delete, which also tells it from the row with its index.
-        record.hw.iter_mut().for_each(|hw| hw.part = 1);
-        Ok(())
+        let shape = self.snapshot_shape(table, index, layouts, position, out)?;
+        let (place, mark) = (place(table.point), (SnapshotMark::Incremental, None));
+        let change = table.change((&shape, Op::Truncate), (&place, index), mark, &self.output);
+        self.records.tombstone(&change, (partition, key), position, out)
     }
 
     /// Prepares the search for the keys that a table's topic has only from before `start`.

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use highwater_cdc::decode::{Operation, TABLE_HEADER};
+use highwater_cdc::decode::{Operation, SOURCE_HEADER, TABLE_HEADER};
 use highwater_connector::{Schema, SchemaAndValue, SinkRecord, Type, Value};
 
 use super::connect_value::{column_type, is_placeholder, text};
-use super::decoder::header;
 use super::naming::SourceNames;
 use super::shape::{COORDINATES, Fields};
+use super::tombstone::TopicTables;
 use super::{Cell, Event, Provenance, Row, Shape};
 use crate::error::{Result, unreadable};
 use crate::settings::{KeyMode, Settings, WriteMode};
@@ -103,9 +103,7 @@ struct Known {
 #[derive(Default)]
 pub(super) struct ConnectReader {
     shapes: HashMap<Arc<str>, Vec<Known>>,
-    /// The source table of an earlier record of each topic. It supplies the names that a tombstone
-    /// lacks.
-    sources: HashMap<Arc<str>, SourceNames>,
+    pub(super) tables: TopicTables,
 }
 
 impl ConnectReader {
@@ -147,7 +145,12 @@ impl ConnectReader {
         if operation == Operation::Tombstone && key.is_empty() {
             return Ok(None);
         }
-        let source = self.source(record, operation);
+        let source = if operation == Operation::Tombstone {
+            let Some(source) = self.tables.of_tombstone(settings, record)? else { return Ok(None) };
+            source
+        } else {
+            envelope_op(value).and(member(value, "source")).map(source_names).unwrap_or_default()
+        };
         let is_trail = source.name.as_deref() == Some(&record.original.from.topic);
         let mut columns = key.clone();
         let row = after.iter().chain(&before).next().into_iter().flatten();
@@ -167,30 +170,6 @@ impl ConnectReader {
             .as_ref()
             .is_some_and(|row| row[coordinates..shape.fields.len()].contains(&Cell::Missing));
         Ok(Some(Event { shape, operation, before, after, is_trail, is_partial }))
-    }
-
-    /// Remembers a source table of a topic, for its tombstones. Called for records that this reader
-    /// did not decode itself.
-    pub(super) fn remember(&mut self, topic: &Arc<str>, source: impl FnOnce() -> SourceNames) {
-        if !self.sources.contains_key(topic) {
-            self.sources.insert(Arc::clone(topic), source());
-        }
-    }
-
-    fn source(&mut self, record: &SinkRecord, operation: Operation) -> SourceNames {
-        let value = &record.value.value;
-        if operation != Operation::Tombstone {
-            let source = envelope_op(value).and(member(value, "source")).map(source_names);
-            let source = source.unwrap_or_default();
-            self.sources.insert(Arc::clone(&record.topic), source.clone());
-            return source;
-        }
-        let known = self.sources.get(&record.topic).cloned().unwrap_or_default();
-        // Several tables can share a topic, so the known table need not be the tombstone's.
-        match header(&record.original, TABLE_HEADER).filter(|_| known.table.is_some()) {
-            Some(table) => known.with_table(&String::from_utf8_lossy(table)),
-            None => known,
-        }
     }
 
     fn shape(
@@ -266,8 +245,9 @@ fn key_members<'a>(
         (KeyMode::RecordValue, Some(row)) if !row.is_empty() => row.clone(),
         (KeyMode::RecordKey | KeyMode::RecordValue, _) => of_key()?,
         (KeyMode::RecordHeader, _) => {
-            let headers =
-                record.headers.iter().filter(|it| !matches!(&*it.name, "hw" | "hw.states"));
+            let headers = record.headers.iter().filter(|it| {
+                !matches!(&*it.name, "hw" | "hw.states" | TABLE_HEADER | SOURCE_HEADER)
+            });
             headers.map(|it| (&*it.name, it.value.schema.as_ref(), &it.value.value)).collect()
         }
     };

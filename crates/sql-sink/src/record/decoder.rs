@@ -71,6 +71,14 @@ impl Decoder {
             }
     }
 
+    /// Forgets the table descriptions, whose versions a new generation may use again.
+    pub(crate) fn start_generation(&mut self) {
+        // The generations alternate on a topic that several connectors write.
+        let tables = std::mem::take(&mut self.connect.tables);
+        *self = Self::default();
+        self.connect.tables = tables;
+    }
+
     pub(crate) async fn decode(
         &mut self,
         (settings, context): (&Settings, &dyn SinkContext),
@@ -87,6 +95,10 @@ impl Decoder {
         let (shape, is_trail) = (Arc::clone(&event.shape), event.is_trail);
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
+        // A trail has no tombstones, unless the sink's transforms create them.
+        if event.operation != Operation::Tombstone && !(is_trail && record.is_raw()) {
+            self.connect.tables.note(original, hw, &shape.source_names, is_delete);
+        }
         let commit_time_us = hw.and_then(|hw| hw.commit_time_us).or_else(|| source_time_us(record));
         let mut parent_change = None;
         if shape.cascades.is_some() && header(original, NO_CASCADE_HEADER).is_none() {
@@ -141,9 +153,6 @@ impl Decoder {
         // The snapshot that follows has the effect of those changes.
         if event.envelope.code.as_deref() == Some(CHANGES_REPLACED) {
             return Ok(Event { shape: read.shape.bare(), operation: Operation::Ddl, ..read });
-        }
-        if !is_trail && read.shape.is_complete {
-            self.connect.remember(&record.topic, || read.shape.source_names.clone());
         }
         if record.is_raw() {
             self.patterns.add(&record.original, &event, &read);

@@ -19,6 +19,7 @@ mod servicenow;
 mod shape;
 #[cfg(test)]
 mod tests;
+mod tombstone;
 mod trail;
 
 use std::sync::Arc;

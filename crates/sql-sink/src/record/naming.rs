@@ -29,7 +29,7 @@ impl fmt::Display for TableName {
 
 /// The names that identify a record's source table, read from the `source` field of its envelope. A
 /// record without an envelope has none of them.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
 pub(super) struct SourceNames {
     pub(super) connector: Option<String>,
     pub(super) name: Option<String>,

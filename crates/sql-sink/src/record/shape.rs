@@ -286,7 +286,11 @@ pub(crate) fn target_table(
     table_name(settings, topic, &SourceNames { connector, name, db, schema, table, pdb: None })
 }
 
-fn table_name(settings: &Settings, topic: &str, source: &SourceNames) -> Result<TableName> {
+pub(super) fn table_name(
+    settings: &Settings,
+    topic: &str,
+    source: &SourceNames,
+) -> Result<TableName> {
     let name = match &settings.confluent {
         Some(names) => names.table(topic),
         None => settings.name_format.apply(settings.engine(), topic, source).map_err(|missing| {

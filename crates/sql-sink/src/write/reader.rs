@@ -31,7 +31,7 @@ impl Reader for SqlReader {
     }
 
     fn start_generation(&mut self) {
-        self.decoder = Decoder::default();
+        self.decoder.start_generation();
     }
 
     async fn read(

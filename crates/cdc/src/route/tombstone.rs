@@ -1,0 +1,68 @@
+//! Builds the tombstones that follow no delete, and must therefore name their table themselves.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use highwater_connector::{Position, SourceRecord, qualified_name};
+use serde::Serialize;
+
+use super::RecordFactory;
+use crate::change::{Change, FieldWriter, Row, SourceFields};
+use crate::decode::{SOURCE_HEADER, TABLE_HEADER};
+
+/// The fields of an envelope's `source` that identify a table.
+#[derive(Serialize)]
+struct Names<'a> {
+    connector: &'a str,
+    name: &'a str,
+    db: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<&'a str>,
+    table: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pdb: Option<String>,
+}
+
+impl FieldWriter for Names<'_> {
+    fn text(&mut self, name: &'static str, value: Option<&str>) {
+        if name == "pdb" {
+            self.pdb = value.map(str::to_owned);
+        }
+    }
+
+    fn integer(&mut self, _: &'static str, _: Option<u64>) {}
+}
+
+impl RecordFactory {
+    /// Appends the tombstone of a row that a snapshot did not find. `truncate` supplies the table
+    /// and the origin. `partition` and `key` are those of the row's last record.
+    ///
+    /// # Errors
+    /// When the source's fields do not fit their schema.
+    pub fn tombstone<R: Row, S: SourceFields>(
+        &mut self,
+        truncate: &Change<'_, R, S>,
+        (partition, key): (i32, Bytes),
+        position: &Arc<dyn Position>,
+        out: &mut Vec<SourceRecord>,
+    ) -> Result<(), R::Error> {
+        self.records(truncate, |_| Arc::clone(position), out)?;
+        let Some(record) = out.last_mut() else { return Ok(()) };
+        (record.partition, record.key) = (Some(partition), Some(key));
+        // The key is already converted, so the record bypasses the converters.
+        (record.value, record.values) = (None, None);
+        // A tombstone is the second part of a delete, which also tells it from the row with its index.
+        record.hw.iter_mut().for_each(|hw| hw.part = 1);
+
+        let [db, schema, table] = &truncate.table.names;
+        let schema = Some(schema.as_str()).filter(|name| !name.is_empty());
+        let mut names =
+            Names { connector: self.connector, name: &self.server, db, schema, table, pdb: None };
+        truncate.source.write(&mut names);
+        record.headers.extend([
+            (TABLE_HEADER, qualified_name(schema.unwrap_or(db), table).into()),
+            (SOURCE_HEADER, serde_json::to_vec(&names).unwrap_or_default().into()),
+        ]);
+        Ok(())
+    }
+}
