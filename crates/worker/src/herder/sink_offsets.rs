@@ -54,7 +54,7 @@ impl Herder {
         self.check_partitions(pipeline, &wishes).await?;
         self.check_group(pipeline).await?;
         self.ask_sink(pipeline, &wishes).await?;
-        let record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        let mut record = self.sink_history_record(pipeline, &wishes, terms).await?;
         let refused = |error| refusal(pipeline, error);
         let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
         let removed: BTreeSet<_> = wishes
@@ -63,6 +63,9 @@ impl Herder {
             .map(|(at, _)| at.clone())
             .collect();
         if !removed.is_empty() {
+            let is_reset = |topic: &str| removed.iter().any(|at| *at.topic == *topic);
+            let ends = self.shared.offsets.topic_ends_removals(&pipeline.name, is_reset);
+            record.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
             admin.delete_group_offsets(group, &removed).await.map_err(refused)?;
         }
         let set: BTreeMap<_, _> =
@@ -87,7 +90,9 @@ impl Herder {
         let offsets = admin.group_offsets(group).await.map_err(Refusal::Unread)?;
         let wishes = offsets.into_keys().map(|partition| (partition, None)).collect();
         self.ask_sink(pipeline, &wishes).await?;
-        let record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        let mut record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        let ends = self.shared.offsets.topic_ends_removals(&pipeline.name, |_| true);
+        record.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
         admin.delete_group(group).await.map_err(|error| refusal(pipeline, error))?;
         self.clear_shortfall(&pipeline.name, None).await?;
         self.shared.journal.write(record).await.map_err(Refusal::Log)

@@ -4,6 +4,7 @@
 //! is the offset of a fictitious connector.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_connector::{Fact, SourceOffset, SourcePartition};
 use highwater_kafka::{KafkaError, OutgoingRecord};
@@ -22,6 +23,9 @@ const SEPARATOR: &str = "; ";
 
 /// The number of clauses that a fact keeps over any number of runs.
 const MAX_CLAUSES: usize = 60;
+
+/// The longest wait for a source's open transaction, which must not keep other tasks from starting.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The changes that a sink has moved past without delivering them. Only an operator clears it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -178,6 +182,16 @@ impl OffsetTopics {
         self.health_record(connector, &SourcePartition::of(TRAIL, trail), Some(&value))
     }
 
+    /// Returns everything that is stored here for a connector. A long transaction can hide the newest
+    /// records.
+    pub(super) async fn recent(&self, connector: &str) -> Result<Vec<StoredOffset>, KafkaError> {
+        let owner = owner(connector);
+        match tokio::time::timeout(TRANSACTION_TIMEOUT, self.all(None, &owner)).await {
+            Ok(stored) => stored,
+            Err(_) => self.stable.all_stable(&owner).await,
+        }
+    }
+
     async fn removals(
         &self,
         connector: &str,
@@ -188,7 +202,7 @@ impl OffsetTopics {
         Ok(meant.map(|stored| self.health_record(connector, &stored.partition, None)).collect())
     }
 
-    fn health_record(
+    pub(super) fn health_record(
         &self,
         connector: &str,
         partition: &SourcePartition,

@@ -24,6 +24,7 @@ use crate::distributed::Work;
 use crate::plan::{SourcePipeline, TaskPlan};
 use crate::plugins::isolated;
 use crate::status::{Restarts, State, Status};
+use crate::storage::log_error;
 use crate::telemetry::{TaskMetrics, counters};
 
 /// The desired state of a task. Sending the same value again restarts the task.
@@ -490,7 +491,10 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
         TaskPlan::Sink(pipeline) => {
             let used = active_topics.of_task(&pipeline.name, pipeline.task);
             shared.remove_dead_members(&pipeline.sink.consumer.group).await;
-            let task = sink_opening::open(&pipeline, cluster, stopped, is_paused, shown).await?;
+            let mut task =
+                sink_opening::open(&pipeline, cluster, stopped, is_paused, shown).await?;
+            let fixing = task.fix_now(&shared, &pipeline.sink.consumer.subscription);
+            Box::pin(fixing).await.map_err(|error| log_error(&error))?;
             if let Some(herder) = shared.baselines.get() {
                 task.context.herder.get_or_init(|| herder.clone());
             }

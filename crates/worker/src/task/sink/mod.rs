@@ -8,6 +8,7 @@
 //! Dependency rule: this module must not import `source` or `runner`.
 
 mod batch;
+mod begin_now;
 mod context;
 mod delivery;
 pub(crate) mod lag_probe;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::storage::{SinkStart, log_error};
+use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::{Fill, SharedFill, UNFINISHED};
 use crate::task::hidden_history::HiddenHistory;
 use crate::task::shared::{Shared, SinkBaselines};
@@ -37,8 +37,8 @@ pub(super) struct StartSearch {
     pub(super) asks_for_history: bool,
     /// Whether `auto.offset.reset` starts a new sink at the oldest record.
     pub(super) resets_to_earliest: bool,
-    /// The time at which the task started, in milliseconds since the Unix epoch.
-    pub(super) started_ms: i64,
+    /// The ends that the topic had when the sink first started with `begin=now`.
+    pub(super) first_ends: Option<TopicEnds>,
     /// The sentence for the task's status.
     pub(super) activity: watch::Sender<String>,
 }
@@ -107,7 +107,7 @@ impl StartSearch {
         let start = match begin {
             None => return Ok(PartitionStart::default()),
             Some(Begin::Now) => {
-                let offset = Some(self.end_at_task_start().await?);
+                let offset = Some(self.end_at_first_start(committed).await?);
                 return Ok(PartitionStart { offset, ..PartitionStart::default() });
             }
             Some(Begin::Snapshot) => self.snapshots(&mut origin).await?,
@@ -216,14 +216,16 @@ impl StartSearch {
         Ok(PartitionStart { offset, is_incomplete: true, ..PartitionStart::default() })
     }
 
-    /// Returns the partition's end as of the task's start, so that a topic that appears later keeps
-    /// its first records.
-    async fn end_at_task_start(&self) -> Result<i64, ConnectorError> {
-        let end = self.offset(OffsetSpec::Latest).await?;
+    /// Returns the partition's end as of the sink's first start, so that a topic or partition that
+    /// appears later keeps its first records.
+    async fn end_at_first_start(&self, committed: Option<i64>) -> Result<i64, ConnectorError> {
+        let Some(ends) = &self.first_ends else { return self.offset(OffsetSpec::Latest).await };
         let TopicPartition { topic, partition } = &self.partition;
-        let since = OffsetSpec::Timestamp(self.started_ms);
-        let first = self.shared.cluster.reader.list_offset(topic, *partition, since).await;
-        Ok(first.map_err(|error| log_error(&error))?.map_or(end, |first| first.offset.min(end)))
+        let described = self.shared.cluster.admin.describe_topic(topic).await;
+        let described = described.map_err(|error| log_error(&error))?;
+        let end = described.and_then(|topic| ends.of(&topic.id.to_string(), *partition));
+        // A target without a checkpoint must not get the records that an earlier target has had.
+        Ok(end.max(committed).unwrap_or(0))
     }
 
     async fn offset(&self, spec: OffsetSpec) -> Result<i64, ConnectorError> {

@@ -18,7 +18,7 @@ use tracing::Instrument as _;
 
 use super::poll_loop::RunningSink;
 use super::start_search::{PartitionStart, StartSearch};
-use crate::storage::{SinkStart, log_error};
+use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::UNFINISHED;
 use crate::task::shared::Shared;
 use crate::telemetry::TaskMetrics;
@@ -38,7 +38,8 @@ pub(super) struct Starts {
     wants_history: bool,
     /// The setting `begin`, which replaces the sink's own choice.
     pub(super) configured: Option<Begin>,
-    started_ms: i64,
+    /// The ends that `begin=now` stands for, by topic.
+    pub(super) first_ends: BTreeMap<String, TopicEnds>,
     pending: BTreeMap<TopicPartition, Pending>,
     known: BTreeMap<TopicPartition, PartitionStart>,
     /// The newest hidden record of the current batch that ends a transaction.
@@ -47,8 +48,7 @@ pub(super) struct Starts {
 
 impl Starts {
     pub(super) fn new(configured: Option<Begin>, wants_history: bool) -> Self {
-        let started_ms = jiff::Timestamp::now().as_millisecond();
-        Self { configured, wants_history, started_ms, ..Self::default() }
+        Self { configured, wants_history, ..Self::default() }
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -182,7 +182,7 @@ impl RunningSink {
             is_rewound,
             asks_for_history: self.starts.configured == Some(Begin::Earliest),
             resets_to_earliest: self.starts.wants_history,
-            started_ms: self.starts.started_ms,
+            first_ends: self.starts.first_ends.get(&*partition.topic).cloned(),
             activity: sender,
         };
         search.spawn(work.run().in_current_span());
