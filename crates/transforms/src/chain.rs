@@ -260,6 +260,16 @@ impl Chain {
         self.links.iter().find(|link| link.hiding.is_some()).map(|link| link.name.as_str())
     }
 
+    /// Returns true if the transforms can mask, remove or drop data of a record's key.
+    pub fn may_withhold_key(&self) -> bool {
+        self.links.iter().any(|link| link.profile.may_withhold(RecordPart::Key))
+    }
+
+    /// Returns true if the transforms can mask, remove or drop data of a record's value.
+    pub fn may_withhold_value(&self) -> bool {
+        self.links.iter().any(|link| link.profile.may_withhold(RecordPart::Value))
+    }
+
     /// Applies the transforms to a record. Returns `None` if the record is dropped.
     ///
     /// # Errors
@@ -464,6 +474,27 @@ mod tests {
             assert!(problems.iter().any(|problem| problem.key == key), "{key}: {problems:?}");
         }
         assert!(Chain::new(&BTreeMap::new()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn masks_and_selections_withhold_their_part() {
+        for (class, option, text, expected) in [
+            ("@MaskField$Key", "fields", "a", [true, false]),
+            ("@ReplaceField$Value", "exclude", "a", [false, true]),
+            ("@ReplaceField$Value", "include", "a", [false, true]),
+            ("@ReplaceField$Value", "renames", "a:b", [false, false]),
+            ("@ExtractField$Value", "field", "a", [false, true]),
+            ("@ValueToKey", "fields", "a", [true, false]),
+        ] {
+            let option = format!("transforms.a.{option}");
+            let pairs = [("transforms", "a"), ("transforms.a.type", class), (&option, text)];
+            let chain = Chain::new(&config(&pairs)).unwrap();
+            assert_eq!(
+                [chain.may_withhold_key(), chain.may_withhold_value()],
+                expected,
+                "{option}"
+            );
+        }
     }
 
     #[test]

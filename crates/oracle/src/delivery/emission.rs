@@ -378,7 +378,7 @@ impl Delivery {
             return Err(error);
         }
         let position = emission.position(emission.index + 1);
-        let has_excluded = has_excluded(layouts, change);
+        let has_excluded = self.output.has_transforms() || has_excluded(layouts, change);
         let letter = DeadLetter::change(&emission.committed, change, &error, has_excluded);
         let event = OpsEvent::dead_letter(&emission.committed, change, &error);
         for mut record in [

@@ -119,12 +119,15 @@ pub struct Output {
 }
 
 impl Output {
+    /// Returns true if the connector has transforms, which may hide values that redo SQL contains.
+    pub(crate) fn has_transforms(&self) -> bool {
+        self.debezium.options.path == RecordPath::Transformed
+    }
+
     /// Returns true if a TRUNCATE may precede the repeated snapshot of a table without a key. A
     /// connector without tombstones removes no rows by a snapshot, and transforms may merge tables.
     pub(crate) fn truncates_before_snapshots(&self) -> bool {
-        self.has_tombstones
-            && !self.debezium.skips_truncate
-            && self.debezium.options.path != RecordPath::Transformed
+        self.has_tombstones && !self.debezium.skips_truncate && !self.has_transforms()
     }
 
     /// Returns both names by which Debezium's settings and signals may refer to a table: one

@@ -48,6 +48,8 @@ pub(crate) struct Profile {
     /// Whether the names in `read` are dot-separated paths.
     pub(super) has_paths: bool,
     pub(crate) row_copies: Vec<RowCopy>,
+    /// Whether the transform keeps only the fields that it names.
+    selects: bool,
 }
 
 impl Profile {
@@ -87,7 +89,18 @@ impl Profile {
                 .collect(),
             _ => Vec::new(),
         };
-        Some(Self { kind, place, hidden, read, has_paths, row_copies })
+        let selects =
+            kind == "ExtractField" || kind == "ReplaceField" && !text("include").is_empty();
+        Some(Self { kind, place, hidden, read, has_paths, row_copies, selects })
+    }
+
+    /// Returns true if the transform can keep data of a record's key or value out of its output.
+    pub(crate) fn may_withhold(&self, part: RecordPart) -> bool {
+        match self.kind {
+            "Filter" | "EventRouter" => true,
+            "ValueToKey" => part == RecordPart::Key,
+            _ => self.place == part && (self.selects || !self.hidden.is_empty()),
+        }
     }
 
     /// Returns the reason that the transform cannot work in a sink whose converter produces this

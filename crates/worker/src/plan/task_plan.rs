@@ -120,23 +120,10 @@ impl Plan {
         own.chain(self.transform_warnings()).collect()
     }
 
-    /// Returns a warning if a source's dead letters can hold values that its transforms hide.
-    fn dead_letter_warning(&self) -> Option<String> {
-        self.readers().into_iter().find_map(|reader| {
-            let topic = &reader.dead_letters.as_ref()?.topic;
-            let transform = reader.conversion.as_ref()?.chain.hiding()?;
-            Some(format!(
-                "the dead-letter topic {topic} can receive the values that transform {transform} \
-                 hides, because skipped rows are not transformed; hide them with \
-                 column.exclude.list or a column mask instead"
-            ))
-        })
-    }
-
     /// Returns the warnings about transforms that have no effect on some or all records.
     pub(crate) fn transform_warnings(&self) -> BTreeSet<String> {
         let chains = self.tasks.iter().flat_map(TaskPlan::transforms);
-        chains.flat_map(|chain| chain.warnings()).chain(self.dead_letter_warning()).collect()
+        chains.flat_map(|chain| chain.warnings()).collect()
     }
 
     /// Returns one pipeline for each source partition. Empty for a sink.

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use highwater_cdc::encode::EncodedChange;
 use highwater_cdc::skip::{RowId, SkipList};
 use highwater_connector::remedy::Action;
+use highwater_connector::text::hide_row_data;
 use highwater_connector::{
     ConnectorError, HW_HEADER, Hw, Routing, SchemaAndValue, SkippedRow, Topics,
 };
 use highwater_data::{JsonConverter, JsonOptions};
 use highwater_kafka::OutgoingRecord;
+use highwater_transforms::Chain;
 use tokio::sync::Mutex;
 
 use super::outgoing::{RecordLimit, WITHOUT_KEY, size_of, table_of};
@@ -26,7 +28,7 @@ use crate::telemetry::TaskMetrics;
 pub(crate) const SKIPPED_ROWS: &str = "skipped_rows";
 
 /// Name of the header that lists the parts (key or value) removed from a dead letter to make it fit
-/// the size limit.
+/// the size limit, or because transforms may hide their data.
 const OMITTED_HEADER: &str = "hw.omitted";
 
 /// Name of the source setting with which an operator can skip TRUNCATE events.
@@ -46,6 +48,7 @@ pub(crate) struct RowSkipper {
     /// Whether the source's rows pass through converters, and so may have a format other than the
     /// JSON envelope.
     has_converters: bool,
+    transforms: Arc<Chain>,
     redactor: Redactor,
     meter: Arc<TaskMetrics>,
     dead_letters: Option<(Mutex<DeadLetters>, RecordLimit)>,
@@ -85,6 +88,11 @@ impl RowSkipper {
             skips: pipeline.skips.clone(),
             has_skipped_operations: keys.iter().any(|key| key.name == SKIPPED_OPERATIONS),
             has_converters: pipeline.conversion.is_some(),
+            transforms: pipeline
+                .conversion
+                .as_ref()
+                .map(|it| Arc::clone(&it.chain))
+                .unwrap_or_default(),
             redactor: pipeline.redactor.clone(),
             meter: Arc::clone(meter),
             dead_letters,
@@ -148,9 +156,20 @@ impl RowSkipper {
     }
 
     async fn report_row(&self, row: SkippedRow, stage: Stage) -> Result<(), ConnectorError> {
-        let SkippedRow { error, topic, key, value, hw } = row;
+        let SkippedRow { mut error, topic, key, value, hw } = row;
         let headers = hw.iter().map(|hw| (HW_HEADER.into(), hw.encode().into())).collect();
-        let record = OutgoingRecord { topic, partition: None, key, value, headers };
+        let mut record = OutgoingRecord { topic, partition: None, key, value, headers };
+        // This row has not passed the transforms, so it still has whatever they hide.
+        for (name, part, is_withheld) in [
+            ("value", &mut record.value, self.transforms.may_withhold_value()),
+            ("key", &mut record.key, self.transforms.may_withhold_key()),
+        ] {
+            if is_withheld {
+                *part = None;
+                record.headers.push((OMITTED_HEADER.into(), name.into()));
+                error.what = hide_row_data(&error.what);
+            }
+        }
         self.report(record, hw.as_ref(), error, stage).await
     }
 
