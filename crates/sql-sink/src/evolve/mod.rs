@@ -13,6 +13,7 @@
 
 mod mapping;
 mod plan;
+mod row_migration;
 mod scope;
 mod step;
 #[cfg(test)]
@@ -20,5 +21,6 @@ mod tests;
 
 pub(crate) use mapping::{Mapping, Member, set_aside};
 pub(crate) use plan::Planner;
+pub(crate) use row_migration::RowMigration;
 pub(crate) use scope::Scopes;
 pub(crate) use step::Step;

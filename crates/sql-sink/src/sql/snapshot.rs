@@ -63,6 +63,11 @@ impl SnapshotKeys {
         Some(Self { connector_id: id(connector), table_id, hash, table: binding.rows.clone() })
     }
 
+    /// Returns the `table_id` of a target table that has no source partitions.
+    pub(crate) fn id_of(engine: Engine, connector: &str, table: &TableName) -> i64 {
+        table_id(connector, &engine.qualified(table))
+    }
+
     /// Returns the SQL condition that joins the key hash table (alias `k`) with the target table
     /// (alias `t`).
     pub(super) fn joined(&self) -> String {
@@ -97,7 +102,7 @@ impl SnapshotKeys {
         from: &TableName,
         to: &TableName,
     ) -> String {
-        let [old, new] = [from, to].map(|name| table_id(connector, &engine.qualified(name)));
+        let [old, new] = [from, to].map(|name| Self::id_of(engine, connector, name));
         format!("UPDATE {SNAPSHOT_KEYS} SET table_id = {new} WHERE table_id = {old}")
     }
 

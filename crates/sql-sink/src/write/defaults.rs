@@ -193,8 +193,13 @@ fn planned(engine: Engine, name: &str, declared: String) -> Column {
     }
 }
 
-/// Converts and checks the default of the shape's column `at` like a row's value. Returns it as SQL.
-fn fitted(planner: &Planner<'_>, at: usize, column: &Column, text: &str) -> Result<String> {
+/// Converts and checks the default of the shape's column `at` like a row's value.
+pub(super) fn converted(
+    planner: &Planner<'_>,
+    at: usize,
+    column: &Column,
+    text: &str,
+) -> Result<Option<String>> {
     let engine = planner.settings.engine();
     let shape = planner.shape.modified(|shape| {
         shape.columns = vec![shape.columns[at].clone()];
@@ -204,7 +209,13 @@ fn fitted(planner: &Planner<'_>, at: usize, column: &Column, text: &str) -> Resu
     let table = Arc::new(Table { columns: vec![column.clone()], ..planner.table.clone() });
     let mut row = vec![Cell::Text(text.into())];
     Binding::new(engine, &shape, &table)?.fit(planner.settings, &mut row, false)?;
-    Ok(match (engine, row[0].text()) {
+    Ok(row[0].text().map(str::to_owned))
+}
+
+/// Returns the [`converted`] default as SQL.
+fn fitted(planner: &Planner<'_>, at: usize, column: &Column, text: &str) -> Result<String> {
+    let engine = planner.settings.engine();
+    Ok(match (engine, converted(planner, at, column, text)?.as_deref()) {
         (_, None) => "NULL".to_owned(),
         (Engine::Postgres, Some(text)) => literal(text),
         (Engine::MySql, Some(text)) => typed_literal(engine, column, text),

@@ -80,12 +80,13 @@ impl Applier {
         self.target
             .execute(if is_open { "SET CONSTRAINTS ALL IMMEDIATE" } else { "BEGIN" })
             .await?;
-        let has_lost_rows = self.release_waiting(&change.shape).await?;
+        let released = self.release_waiting(&change.shape).await?;
         self.statements.clear();
         self.forget_altered(&change.shape);
         self.bind(change, Mode::Change, false).await?;
+        self.migrate_waiting(&change.shape, &released.mappings).await?;
         // The drop of a column that lacked values has cleared the report of the lost rows.
-        if let Some(identity) = change.shape.identity.as_ref().filter(|_| has_lost_rows) {
+        if let Some(identity) = change.shape.identity.as_ref().filter(|_| released.has_lost_rows) {
             let root = identity.root.as_ref().and_then(|root| root.identity.as_ref());
             let mapping = self.mappings.get(&root.unwrap_or(identity).table_id);
             if let Some(mapping) = mapping.filter(|mapping| !mapping.is_dropped).cloned() {

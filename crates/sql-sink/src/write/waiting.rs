@@ -12,6 +12,8 @@
 //! cause. In that case the waiting row is stored in the target, in the same transaction as the
 //! checkpoint.
 
+mod schema_change;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,11 +26,11 @@ use serde::{Deserialize, Serialize};
 use super::apply::Applier;
 use super::{Entry, is_from_snapshot};
 use crate::error::{Result, SinkError, bad_record, code, stop};
-use crate::record::{Action, Row, Shape, TableName};
+use crate::record::{Action, Row, TableName};
 use crate::sql::whole_row::{self, Listing, Values};
 use crate::sql::{Binding, ChildRows, Dialect as _, KeyValues, Marker, Statement, Table, steps};
 use crate::target::{Cleanup, CopyEvent, CopyName, Violation};
-use crate::types::{Engine, SqlType};
+use crate::types::SqlType;
 
 /// The maximum total size in bytes of the rows that are postponed after a unique violation.
 const MAX_BYTES: usize = 64 << 20;
@@ -86,6 +88,10 @@ struct WaitingRow {
     /// row is inserted. `None` if its source partition has no such list.
     #[serde(default)]
     listing: Option<Listing>,
+    /// The id of the row's source table, while a schema change of that table is unfinished. MySQL
+    /// commits each of its statements, so after a crash the row's column names cannot be trusted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    migrating: Option<String>,
     /// The topic offset of the last record that changed this row.
     offset: i64,
     /// The last record that changed this row. `None` if the postponed row was loaded from the
@@ -101,8 +107,14 @@ impl WaitingRow {
     }
 
     fn belongs_to(&self, table: &Table) -> bool {
+        // An added column changes the identity only of a row without a key.
+        let compared = if self.snapshot_id.is_some() { self.columns.len() } else { usize::MAX };
         self.marker.is_same(&table.marker) != Some(false)
-            && self.columns.iter().eq(table.columns.iter().map(|column| &column.name))
+            && self.columns.iter().eq(table
+                .columns
+                .iter()
+                .take(compared)
+                .map(|column| &column.name))
     }
 }
 
@@ -345,6 +357,7 @@ impl Applier {
             previous,
             snapshot_id: self.snapshot_keys(binding).filter(|_| has_key).map(|keys| keys.table_id),
             listing: Listing::of(binding),
+            migrating: None,
             offset: entry.record.offset,
             entry: Some(entry.clone()),
         };
@@ -408,39 +421,6 @@ impl Applier {
     pub(super) fn discard_waiting(&mut self, binding: &Binding) -> bool {
         let copy = binding.shape.copy_name().table;
         self.waiting.as_mut().is_some_and(|all| !all.remove(|id, _| id.copy == copy).is_empty())
-    }
-
-    /// Tries to insert all postponed rows before a schema change, because the change can rename
-    /// their tables and columns.
-    ///
-    /// If a row of the changing table still cannot be inserted, the row is discarded and the table
-    /// is reported as incomplete. Returns true if any row was discarded.
-    pub(super) async fn release_waiting(&mut self, shape: &Shape) -> Result<bool> {
-        let Some(waiting) = self.waiting.as_ref().filter(|all| !all.rows.is_empty()) else {
-            return Ok(false);
-        };
-        let (ids, mut tables) = (Vec::from_iter(waiting.rows.keys().cloned()), HashMap::new());
-        if self.settings.engine() == Engine::Postgres {
-            self.target.execute("SET CONSTRAINTS ALL IMMEDIATE").await?;
-        }
-        for id in ids {
-            self.retry(&id, false, &mut tables).await?;
-        }
-        let root = shape.identity.as_ref().and_then(|identity| identity.root.as_deref());
-        let mut changed = Vec::new();
-        for shape in [shape].into_iter().chain(root) {
-            let id = shape.identity.as_ref().map(|identity| &identity.table_id);
-            let mapping = id.and_then(|id| self.mappings.get(id));
-            changed.extend(mapping.map(|mapping| mapping.table.clone()));
-            changed.push(shape.table.clone());
-        }
-        let lost =
-            self.waiting.as_mut().map(|all| all.remove(|_, row| changed.contains(&row.table)));
-        let has_lost_rows = lost.as_ref().is_some_and(|names| !names.is_empty());
-        for name in lost.unwrap_or_default() {
-            self.target.note_named(name, CopyEvent::Unfilled).await?;
-        }
-        self.store_waiting().await.map(|()| has_lost_rows)
     }
 
     /// Deletes rows without changing any other table. Returns false if the target does not allow that.
@@ -507,6 +487,11 @@ impl Applier {
         let Some(waiting) = &mut self.waiting else { return Ok(()) };
         let (was_changed, partition) = (waiting.is_changed, waiting.partition.clone());
         let Some(row) = waiting.take(id) else { return Ok(()) };
+        if let Some(table_id) = &row.migrating
+            && let Some(mapping) = self.mapping(table_id).await?
+        {
+            return self.report_lost_rows(&mapping).await;
+        }
         if !tables.contains_key(&row.table) {
             tables.insert(row.table.clone(), self.target.describe(&row.table).await?);
         }
@@ -542,10 +527,8 @@ impl Applier {
             None => bad_record(format!("in table {}, {}", row.table, error.what)),
         };
         self.reject(&entry, error).await?;
-        if self.try_to_insert(&restoration.unwrap_or_default()).await?.is_some() {
-            self.target.note_named(name, CopyEvent::MissedChange).await?;
-        }
-        Ok(())
+        self.try_to_insert(&restoration.unwrap_or_default()).await?;
+        self.target.note_named(name, CopyEvent::MissedChange).await
     }
 
     /// Runs the statements that insert a postponed row. Returns the target's error if it rejects
