@@ -31,7 +31,7 @@ pub struct ConnectorSummary {
     pub lag_ms: Option<i64>,
     /// The number of records that a sink's target system has not yet confirmed as written.
     pub lag_records: Option<i64>,
-    /// Bad records that were skipped since the tasks were created.
+    /// Bad records that were skipped since the connector was created.
     pub skipped: u64,
     /// The Unix time in milliseconds at which a sink last skipped a record.
     pub last_skipped_ms: Option<i64>,
@@ -80,7 +80,7 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
         last_record_ms: levels(|it| it.last_record.get()).max(),
         lag_ms: levels(|it| it.lag.get()).max(),
         lag_records: levels(|it| it.lag_records.get()).reduce(i64::saturating_add),
-        skipped: meters.iter().map(|it| it.skipped.get()).sum(),
+        skipped: meters.iter().map(|it| it.skipped_total()).sum(),
         last_skipped_ms: levels(|it| it.last_skipped.get()).max(),
         last_written_ms: levels(|it| it.last_written.get()).max(),
         schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),

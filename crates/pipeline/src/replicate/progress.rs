@@ -55,7 +55,7 @@ pub async fn warn_of_skipped(api: &dyn Server, Connectors { source, sink, .. }: 
             continue;
         };
         api.operator().warn(&format!(
-            "the target may differ from the source; records that {name} has skipped since it started: {}",
+            "records that {name} has skipped since it was created: {}; highwater verify shows whether the target has them now",
             grouped(&count)
         ));
     }

@@ -184,6 +184,9 @@ impl<'a> Copies<'a> {
                     "only a backup has the rows that the source deleted. For the others, empty the copy if it \
                      has no key, and {remedy} --wait; then run the DELETE in the warning of highwater connector show {sink}"
                 );
+            } else if self.has_refilled && !stale.is_empty() {
+                remedy =
+                    format!("if a connector skips bad records, fix their cause; then {remedy}");
             }
             return Err(incomplete(&what, remedy));
         }

@@ -20,7 +20,7 @@ use crate::sql::literal;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Defect {
-    /// A source change was not applied to the target table. The source connector skipped the
+    /// A source change was not applied to the target table. A connector skipped the
     /// change, its record lacked values, or it matched no target row.
     MissedChanges,
     /// After a schema change, the target table lacks values. Only a new snapshot can supply them.
@@ -63,7 +63,7 @@ pub(crate) enum CopyEvent {
     Skipped,
     MissedChange,
     /// The sink could not reproduce a source foreign key action, such as a cascading delete, on the
-    /// target table.
+    /// target table, or a schema change on a row that waited outside it.
     ///
     /// A snapshot that is already running cannot repair the table, because it may have read the
     /// affected rows before the action.

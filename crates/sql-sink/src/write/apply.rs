@@ -278,6 +278,7 @@ impl Applier {
     async fn attempt(&mut self, entries: &[Entry]) -> Result<()> {
         let Some(first) = entries.first() else { return Ok(()) };
         if first.follows_skip {
+            self.note_unread().await?;
             self.void_snapshots(None).await?;
         }
         if let Some(problem) = &first.problem {
@@ -288,6 +289,7 @@ impl Applier {
                 self.mark(first).await
             }
             Some(Action::Truncate) => {
+                self.note_unordered(entries).await?;
                 let tables =
                     entries.iter().filter_map(|entry| entry.action()).map(|(binding, _)| binding);
                 self.clear(&tables.collect::<Vec<_>>()).await
@@ -441,9 +443,7 @@ impl Applier {
             return Err(error);
         }
         self.context.report(&SinkRecord::raw(entry.record.clone()), error.into()).await?;
-        if let Some(change) = &entry.change {
-            self.target.note(&change.shape, CopyEvent::Skipped).await?;
-        }
+        self.note_skipped(entry).await?;
         match entry.binding.as_deref() {
             Some(binding) => match self.running_snapshot(binding).await? {
                 Some(keys) => self.void_snapshots(Some(&keys)).await,

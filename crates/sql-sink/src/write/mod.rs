@@ -19,6 +19,7 @@ mod evolution;
 mod key_change;
 mod lookahead;
 mod merging;
+mod missed;
 mod near_matches;
 mod net;
 mod reader;

@@ -15,6 +15,7 @@ use super::{OffsetTopics, StoredOffset, offset_store};
 
 const TASK: &str = "task";
 const TRAIL: &str = "trail";
+const SKIPPED_BY: &str = "skipped_by";
 const LOST: &str = "lost.";
 
 /// The facts with which a webhook reports that its receiver lacks changes.
@@ -153,6 +154,29 @@ impl OffsetTopics {
         connector: &str,
     ) -> Result<Vec<OutgoingRecord>, KafkaError> {
         self.removals(connector, |stored| stored.offset.is_some()).await
+    }
+
+    /// Returns the number of bad records that a task has skipped. It does not wait for open
+    /// transactions.
+    pub(crate) async fn skip_count(&self, connector: &str, task: u32) -> Result<u64, KafkaError> {
+        let partition = SourcePartition::of(SKIPPED_BY, &task.to_string());
+        let stored = self.stable.find_stable(&owner(connector), &partition).await?;
+        Ok(stored.and_then(|stored| stored.offset?.0.get("count")?.as_u64()).unwrap_or(0))
+    }
+
+    pub(crate) fn skip_count_record(
+        &self,
+        connector: &str,
+        task: u32,
+        count: u64,
+    ) -> OutgoingRecord {
+        let mut value = SourceOffset::default();
+        value.set("count", count);
+        self.health_record(
+            connector,
+            &SourcePartition::of(SKIPPED_BY, &task.to_string()),
+            Some(&value),
+        )
     }
 
     pub(crate) async fn reached(

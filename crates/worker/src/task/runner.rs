@@ -17,6 +17,7 @@ use super::rotation::UsedSecrets;
 use super::shared::{Shared, StopSignal};
 use super::sink::lag_probe::{self, LagProbe};
 use super::sink::startup as sink_opening;
+use super::skip_count::StoredSkips;
 use super::source::readers::Readers;
 use super::source::startup;
 use crate::config::Delivery;
@@ -464,7 +465,10 @@ async fn live(
     secrets.set(plan.as_ref().ok(), &shared.worker).await;
     let plan = plan?;
     let redactor = plan.redactor().clone();
-    isolated(run(plan, shared, signals)).await.map_err(|error| redactor.error(error))
+    let meter = Arc::clone(&signals.shown.1);
+    let skips = StoredSkips::new(&plan, &shared, &meter);
+    let running = Box::pin(isolated(run(plan, Arc::clone(&shared), signals)));
+    skips.during(running).await.map_err(|error| redactor.error(error))
 }
 
 async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {

@@ -1,12 +1,14 @@
 //! The metrics of one task, kept while the task is on this worker.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use highwater_connector::TopicPartition;
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::attempts::Attempts;
 
@@ -174,6 +176,10 @@ pub(crate) struct TaskMetrics {
     pub(crate) record_failures: Count,
     /// Failed records that were skipped.
     pub(crate) skipped: Count,
+    /// The stored number of records that the task had skipped before these metrics began.
+    pub(crate) skipped_earlier: OnceLock<u64>,
+    /// Wakes the writer of that number.
+    pub(crate) has_skipped: Notify,
     /// The number of records that were skipped after they had been passed to the sink. The sink
     /// confirms these records like written ones.
     pub(crate) skipped_by_sink: Count,
@@ -196,6 +202,16 @@ pub(crate) struct TaskMetrics {
 }
 
 impl TaskMetrics {
+    pub(crate) fn count_skip(&self) {
+        self.skipped.one();
+        self.has_skipped.notify_one();
+    }
+
+    /// Returns the number of records that the task has skipped in all its runs.
+    pub(crate) fn skipped_total(&self) -> u64 {
+        self.skipped.get().saturating_add(self.skipped_earlier.get().copied().unwrap_or(0))
+    }
+
     /// Counts records that were just acknowledged or confirmed, and updates the time of the last
     /// record.
     pub(crate) fn moved_on(&self, records: usize) {

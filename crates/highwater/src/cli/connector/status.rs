@@ -84,7 +84,7 @@ fn standing(status: &Value) -> Vec<Fact> {
     let skipped = skipped.reduce(u64::saturating_add);
     facts.extend(skipped.map(|rows| {
         let noun = if rows == 1 { "row" } else { "rows" };
-        fact("skipped", format!("{rows} {noun} since the task started"))
+        fact("skipped", format!("{rows} {noun} since the connector was created"))
     }));
     let stale = all.iter().flat_map(|task| output::items(&task["highwater"]["stale_tables"]));
     facts.extend(
@@ -272,8 +272,11 @@ mod tests {
     fn each_warning_and_the_skipped_rows_have_a_line() {
         let facts = json!({ "facts": { "warnings": "One.\nTwo.", "skipped_rows": "3" } });
         let shown = lines(standing(&json!({ "tasks": [task_of(0, "RUNNING", facts)] })));
-        let expected =
-            ["skipped = 3 rows since the task started", "warning = One.", "warning = Two."];
+        let expected = [
+            "skipped = 3 rows since the connector was created",
+            "warning = One.",
+            "warning = Two.",
+        ];
         assert_eq!(shown[shown.len() - 3..], expected);
     }
 

@@ -241,7 +241,7 @@ impl RowSkipper {
             dead_letters.write(letter).await?;
         }
         self.meter.record_failures.one();
-        self.meter.skipped.one();
+        self.meter.count_skip();
         tracing::warn!(
             code = error.code,
             cause = error.what,
