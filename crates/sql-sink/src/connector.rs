@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use highwater_connector::{
-    Config, ConfigDef, ConnectorError, ErrorKind, Problem, Replay, SinkConnector, SinkTask,
-    TopicPartition, WorkerOptions,
+    Config, ConfigDef, ConnectorError, ErrorKind, Finding, Problem, Replay, Severity,
+    SinkConnector, SinkTask, TopicPartition, WorkerOptions,
 };
 use highwater_destination::selection::Selection;
 use highwater_destination::{ApplyTask, Store};
 
-use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
+use crate::error::code;
+use crate::settings::{InsertMode, KeyMode, Settings, WriteMode, url_warnings};
 use crate::target::Target;
 use crate::write::SqlStore;
 use crate::{confluent, keys};
@@ -111,6 +112,23 @@ impl SinkConnector for SqlSinkConnector {
         self.checked(config).err().into_iter().collect()
     }
 
+    fn warnings(&self, config: &Config) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let keys = self.definition.keys().iter().map(|key| key.name);
+        for key in keys.filter(|key| matches!(*key, "connection.url" | "schema.source.url")) {
+            findings.extend(url_warnings(config.text(key)).into_iter().map(|warning| {
+                Finding::new(
+                    Severity::Warning,
+                    code::URL_AMBIGUOUS,
+                    format!("{key}: {warning}"),
+                    "the connection is less protected than other drivers would make it",
+                    format!("state the TLS mode in {key}"),
+                )
+            }));
+        }
+        findings
+    }
+
     fn conflicts(&self, config: &Config, worker: WorkerOptions) -> Vec<Problem> {
         Vec::from_iter(Selection::read(config).ok().and_then(|lists| lists.conflict(worker)))
     }
@@ -139,5 +157,30 @@ impl SinkConnector for SqlSinkConnector {
 
     fn task(&self, config: &Config) -> Result<Box<dyn SinkTask>, ConnectorError> {
         Ok(Box::new(ApplyTask::new(self.store(config)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tls_true_warns_unless_the_url_decides_about_verification() {
+        for sink in
+            [SqlSinkConnector::new(), SqlSinkConnector::debezium(), SqlSinkConnector::confluent()]
+        {
+            for (query, count) in [
+                ("tls=true", 1),
+                ("tls=true&ssl-mode=preferred", 1),
+                ("tls=true&ssl-mode=REQUIRED", 0),
+                ("tls=true&ssl-mode=verify_identity", 0),
+                ("tls=true&ssl-ca=/ca.pem", 0),
+                ("tls=skip-verify", 0),
+            ] {
+                let given = [("connection.url".to_owned(), format!("mysql://h/d?{query}"))].into();
+                let config = sink.config().parse(&given, &[]).unwrap();
+                assert_eq!(sink.warnings(&config).len(), count, "{query}");
+            }
+        }
     }
 }

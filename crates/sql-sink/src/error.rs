@@ -15,6 +15,7 @@ pub mod code {
     pub const INTERRUPTED: &str = "SQL_SINK_INTERRUPTED";
     pub const FENCED: &str = "SQL_SINK_FENCED";
     pub const LOGIN: &str = "SQL_SINK_LOGIN_REFUSED";
+    pub const URL_AMBIGUOUS: &str = "SQL_SINK_URL_AMBIGUOUS";
     pub const TABLE: &str = "SQL_SINK_TABLE";
     pub const RECORD: &str = "SQL_SINK_RECORD";
     pub const POSITION_LOST: &str = "SQL_SINK_POSITION_LOST";

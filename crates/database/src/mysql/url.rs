@@ -15,6 +15,9 @@ use crate::{ConnectionSettings, DatabaseUrl, Engine};
 /// Connection settings under the names that [`meaning`] returns.
 type Parameters = BTreeMap<&'static str, String>;
 
+const UNVERIFIED: &str = "tls=true encrypts this connection, but does not verify the server; add \
+    ssl-mode=verify_identity to the URL, or ssl-mode=required to accept any certificate";
+
 /// Maps a driver's URL parameter to the canonical name of its setting. `name` must be in lower case
 /// and without separators.
 fn meaning(name: &str) -> Option<&'static str> {
@@ -87,6 +90,14 @@ pub(crate) fn resolve(
         return Err("it has ssl-key without ssl-cert".to_owned());
     }
     let mode = ssl_mode(&all)?;
+    let asks_as_go =
+        url.parameters.iter().any(|(name, value)| name == "tls" && flag(value) == Some(true));
+    if asks_as_go
+        && mode == "required"
+        && !text("ssl-mode").to_ascii_lowercase().contains("require")
+    {
+        warnings.push(UNVERIFIED.to_owned());
+    }
     // The key encrypts the password only on a connection without TLS.
     if all.contains_key("server-public-key-path") && strength(&mode) < strength("required") {
         return Err(

@@ -30,6 +30,7 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let loss = of_loss(&shortfall).filter(|_| meters.all(|meter| meter.moved.lock().is_empty()));
     let findings = pending.map(of_dead_letters).into_iter().chain(of_receiver(&shortfall));
     let findings = findings.chain(of_missed_changes(&shortfall)).chain(loss);
+    let findings = findings.chain(plan.sink().into_iter().flat_map(|sink| sink.warnings()));
     findings.chain(warnings.into_iter().map(of_rule)).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_connector::{Config, Problem, SinkConnector, TopicPartition, WorkerOptions};
+use highwater_connector::{Config, Finding, Problem, SinkConnector, TopicPartition, WorkerOptions};
 use highwater_kafka::{Admin, KafkaError, Subscription};
 
 use super::conversion_chain::ConversionChain;
@@ -73,6 +73,11 @@ impl SinkPipeline {
             .map_err(|error| vec![Problem::new("configuration:", redactor.text(&error.what))])?;
         let (name, connector, given) = (name.to_owned(), Arc::clone(connector), given.clone());
         Ok(Self { name, task, connector, config, settings, sink, conversion, given, redactor })
+    }
+
+    /// Returns the sink's own warnings about its settings.
+    pub(crate) fn warnings(&self) -> Vec<Finding> {
+        self.connector.warnings(&self.config)
     }
 
     /// Returns the existing partitions of the topics that the sink reads.

@@ -117,7 +117,8 @@ impl Plan {
         let keys = Some(client_overrides::listed(&self.without_effect)).filter(|it| !it.is_empty());
         let keys = keys.map(|keys| format!("these configuration keys have no effect: {keys}"));
         let own = self.warning.map(str::to_owned).into_iter().chain(keys);
-        own.chain(self.transform_warnings()).collect()
+        let of_sink = self.sink().into_iter().flat_map(|sink| sink.warnings()).map(|it| it.what);
+        own.chain(of_sink).chain(self.transform_warnings()).collect()
     }
 
     /// Returns the warnings about transforms that have no effect on some or all records.

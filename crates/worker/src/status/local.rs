@@ -192,6 +192,8 @@ pub(crate) struct Status {
     pub(crate) unconfirmed_since: Option<Timestamp>,
     /// The transforms of the task's latest run, which collect their own warnings.
     pub(crate) transforms: Vec<Arc<Chain>>,
+    /// A sink's own warnings about its settings.
+    pub(crate) setting_warnings: Vec<String>,
     /// The named values, such as counts, on which the `activity` sentence is based.
     pub(crate) facts: Vec<Fact>,
     /// The source tables whose downstream copies no longer match the source. They stay listed while
@@ -234,6 +236,7 @@ impl Status {
             blocked: None,
             unconfirmed_since: None,
             transforms: Vec::new(),
+            setting_warnings: Vec::new(),
             facts: Vec::new(),
             stale_tables: Vec::new(),
             barriers: Barriers::new(),
@@ -298,10 +301,10 @@ impl Status {
         self.transforms.iter().flat_map(|chain| chain.warnings()).collect()
     }
 
-    /// Returns the named values in the task's status, with the warnings about its transforms added.
+    /// Returns the named values in the task's status, with the warnings about its settings added.
     fn all_facts(&self) -> Vec<Fact> {
         let mut facts = self.facts.clone();
-        for warning in self.transform_warnings() {
+        for warning in self.setting_warnings.iter().cloned().chain(self.transform_warnings()) {
             match facts.iter_mut().find(|(name, _)| *name == WARNINGS) {
                 Some((_, lines)) => lines.extend(["\n", &warning]),
                 None => facts.push((WARNINGS, warning)),

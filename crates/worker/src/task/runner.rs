@@ -474,7 +474,12 @@ async fn live(
 async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<(), ConnectorError> {
     let Shared { cluster, offsets, active_topics, .. } = shared.as_ref();
     let Signals { opened, stopped, is_paused, shown } = signals;
-    shown.0.send_modify(|status| status.transforms = plan.transforms());
+    shown.0.send_modify(|status| {
+        status.transforms = plan.transforms();
+        if let TaskPlan::Sink(sink) = &plan {
+            status.setting_warnings = sink.warnings().into_iter().map(|it| it.what).collect();
+        }
+    });
     // Sending on `opened` fails if the task is already being stopped, which is harmless.
     match plan {
         TaskPlan::Source(pipeline) => {
