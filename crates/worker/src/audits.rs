@@ -19,6 +19,12 @@ impl Worker {
         self.herder.properties(name).ok()
     }
 
+    /// Returns a number that changes when a connector is configured, deleted or created again. It
+    /// is valid only in this process.
+    pub fn revision(&self, name: &str) -> u64 {
+        self.herder.configs().revision(name)
+    }
+
     /// Returns the sinks for which a setting is `true`.
     pub fn sinks_with(&self, key: &str) -> Vec<String> {
         let is_set = |name: &String| {

@@ -2,9 +2,9 @@
 //! has found. A repair is a comparison with a step before it.
 //!
 //! A comparison runs on the server that received the request. Its result stays in that server's
-//! memory until the next comparison, or until the sink's configuration changes.
+//! memory until the next comparison, or until the sink or its source is changed or deleted.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use highwater_pipeline::audit::AuditServer as _;
 use highwater_pipeline::repair::{self, Plan};
 use highwater_pipeline::verify::{Findings, StoredPipeline};
 use highwater_reports::response::http_error;
+use highwater_worker::Worker;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -56,8 +57,8 @@ struct Jobs(Mutex<HashMap<String, Arc<Job>>>);
 
 struct Job {
     source: String,
-    /// The sink's masked settings at the start.
-    settings: BTreeMap<String, String>,
+    /// The revisions of the source and the sink at the start.
+    revisions: [u64; 2],
     recheck_seconds: Option<u64>,
     started_at: Timestamp,
     cancellation: Notify,
@@ -97,11 +98,11 @@ impl Operator for Job {
 }
 
 impl Job {
-    fn new(source: &str, settings: BTreeMap<String, String>, recheck_seconds: Option<u64>) -> Self {
+    fn new(source: &str, revisions: [u64; 2], recheck_seconds: Option<u64>) -> Self {
         let (cancellation, status) = Default::default();
         Self {
             source: source.to_owned(),
-            settings,
+            revisions,
             recheck_seconds,
             started_at: Timestamp::now(),
             cancellation,
@@ -111,6 +112,11 @@ impl Job {
 
     fn id(&self) -> String {
         self.started_at.as_nanosecond().to_string()
+    }
+
+    /// Returns false if the result may describe other connectors, tables or databases than today's.
+    fn is_current(&self, worker: &Worker, sink: &str) -> bool {
+        self.revisions == [&self.source, sink].map(|name| worker.revision(name))
     }
 
     fn is_running(&self) -> bool {
@@ -251,8 +257,8 @@ async fn plan_repair(
     name: &str,
 ) -> Result<(Arc<Job>, Plan), CommandError> {
     let operations = Arc::clone(&caller.operations);
-    let inputs = inputs(&operations.worker, name).await?;
-    let job = jobs.get(name).filter(|job| job.settings == inputs.settings.shown);
+    inputs(&operations.worker, name).await?;
+    let job = jobs.get(name).filter(|job| job.is_current(&operations.worker, name));
     let findings = job.as_ref().and_then(|job| job.status.lock().findings.clone());
     let (job, findings) = job.zip(findings).ok_or_else(|| {
         let what = "this server has no finished comparison of the sink with its current settings";
@@ -302,9 +308,8 @@ async fn show(
     Path(name): Path<String>,
 ) -> Result<Json<VerifyStatus>, Response> {
     let inputs = inputs(&operations.worker, &name).await.map_err(refusal)?;
-    // The result for other settings may describe another target.
     let job =
-        jobs.get(&name).filter(|job| job.is_running() || job.settings == inputs.settings.shown);
+        jobs.get(&name).filter(|job| job.is_running() || job.is_current(&operations.worker, &name));
     let mut report = job.map(|job| job.response()).unwrap_or_default();
     report.obstacle =
         Some(pipeline_of(&operations.kinds, &name, &inputs).err().map(|error| error.what));
@@ -332,7 +337,9 @@ async fn launch(
     let inputs = inputs(&operations.worker, name).await?;
     let pipeline = pipeline_of(&operations.kinds, name, &inputs)?;
     let pipeline = if as_is { pipeline.as_is() } else { pipeline };
-    let job = Arc::new(Job::new(pipeline.names().source, inputs.settings.shown, recheck_seconds));
+    let source = pipeline.names().source;
+    let revisions = [source, name].map(|name| operations.worker.revision(name));
+    let job = Arc::new(Job::new(source, revisions, recheck_seconds));
     jobs.add(name, &job, |sink| operations.worker.summary(sink).is_some()).map_err(|what| {
         CommandError::unchanged(Exit::Failed, BUSY, what)
             .remedy("wait for that comparison; or cancel it in the console, or with DELETE on its verify route")
@@ -379,7 +386,7 @@ mod tests {
     use super::*;
 
     fn job() -> Arc<Job> {
-        Arc::new(Job::new("shop", BTreeMap::new(), None))
+        Arc::new(Job::new("shop", [1, 2], None))
     }
 
     #[test]
