@@ -20,6 +20,14 @@ pub trait SideTopics: Send + Sync {
         topic: &str,
         take: &mut (dyn FnMut(OwnRecord) + Send),
     ) -> Result<(), ConnectorError>;
+
+    /// Returns the number of a topic's partitions, if it is known.
+    ///
+    /// # Errors
+    /// If the log is unreachable.
+    async fn partition_count(&self, _topic: &str) -> Result<Option<i32>, ConnectorError> {
+        Ok(None)
+    }
 }
 
 /// An action that an operator requests.

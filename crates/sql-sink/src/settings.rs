@@ -335,10 +335,14 @@ fn address(config: &Config) -> Result<(Address, Option<SchemaChoice>), String> {
     Ok((Address::of(&settings)?, settings.schemas))
 }
 
-/// Returns the warnings about the URL in a setting.
+/// Returns the warnings about the TLS mode of a MySQL URL.
 pub(crate) fn url_warnings(text: &str) -> Vec<String> {
     let Ok(mut url) = DatabaseUrl::parse(text) else { return Vec::new() };
     // The user can be in another setting, and no warning depends on it.
     url.parameters.push(("user".to_owned(), "any".to_owned()));
-    ConnectionSettings::for_server(&url).map(|settings| settings.warnings).unwrap_or_default()
+    let settings = ConnectionSettings::for_server(&url).ok();
+    settings
+        .filter(|it| it.engine == highwater_database::Engine::MySql)
+        .map(|it| it.warnings)
+        .unwrap_or_default()
 }

@@ -80,7 +80,7 @@ pub(crate) fn of(herder: &Herder, name: &str) -> Option<ConnectorSummary> {
         last_record_ms: levels(|it| it.last_record.get()).max(),
         lag_ms: levels(|it| it.lag.get()).max(),
         lag_records: levels(|it| it.lag_records.get()).reduce(i64::saturating_add),
-        skipped: meters.iter().map(|it| it.skipped_total()).sum(),
+        skipped: meters.iter().map(|it| it.skipped.total()).sum(),
         last_skipped_ms: levels(|it| it.last_skipped.get()).max(),
         last_written_ms: levels(|it| it.last_written.get()).max(),
         schema_topic: plan.as_ref().and_then(|it| it.topics.as_ref()?.schema.clone()),

@@ -80,12 +80,31 @@ class Behaviour:
         self.has_no_warning()
         self.shows("SELECT id, place FROM v", "1|2", "2|1", "3|3")
 
-    def test_a_renamed_table_lacks_its_waiting_row(self):
+    def test_a_waiting_row_follows_renames(self):
         self.let_a_row_wait(FOLLOW, FOLLOWED)
-        self.source("BEGIN; ALTER TABLE w RENAME TO v; UPDATE v SET seat = 5 WHERE id = 1; COMMIT")
-        self.warns("v may have wrong or missing values")
-        self.highwater("snapshot", f"{self.name}-source", "public.v")
+        self.source("ALTER TABLE w RENAME TO v; ALTER TABLE v RENAME id TO code")
+        self.has_columns("v", "code", "seat")
+        self.server.kill()
+        self.server.start()
+        self.source("UPDATE v SET seat = 5 WHERE code = 1")
         self.shows("SELECT * FROM v", "1|5", "2|1")
+        self.has_no_warning()
+
+    def test_a_waiting_row_gets_new_columns(self):
+        self.let_a_row_wait(FOLLOW, FOLLOWED)
+        self.source("ALTER TABLE w ADD gone int")
+        self.has_columns("w", "id", "seat", "gone")
+        self.source("ALTER TABLE w DROP gone")
+        self.has_columns("w", "id", "seat")
+        self.source("BEGIN; ALTER TABLE w ADD level int DEFAULT 7; UPDATE w SET seat = 5 WHERE id = 1; COMMIT")
+        self.shows("SELECT * FROM w", "1|5|7", "2|1|7")
+        self.has_no_warning()
+        self.assertEqual(self.highwater("topic", "read", self.name).count('"after":{"id":2,"seat"'), 1)
+
+    def test_a_waiting_row_outlasts_widening(self):
+        self.let_a_row_wait()
+        self.source("BEGIN; ALTER TABLE w ADD note text; UPDATE w SET seat = 5 WHERE id = 1; COMMIT")
+        self.shows("SELECT id, seat FROM w", "1|5", "2|1")
         self.has_no_warning()
 
     def test_an_incomplete_snapshot_loses_a_waiting_row(self):

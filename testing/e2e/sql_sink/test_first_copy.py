@@ -5,6 +5,7 @@
 import subprocess
 
 from testing.e2e.sql_sink.sink_test import SinkTest
+from testing.support.waiting import wait_until
 
 TABLE = """CREATE TABLE w (id int GENERATED ALWAYS AS IDENTITY {key}, "a ""b" text, raw bytea, doc jsonb, tags text[],
     padded char(4), price numeric(8, 2), at timestamptz(3), bits bit(3));"""
@@ -136,10 +137,21 @@ class FirstCopy(SinkTest):
         self.assertEqual(done.returncode, code, done.stderr)
         return done.stderr
 
-    def test_replicate_warns_of_skipped_rows(self):
-        self.prepare(target="ALTER TABLE w ADD CHECK (id <> 400)")
-        warnings = self.run_replicate("tolerant", "--sink-set", "errors.tolerance=all")
-        self.assertIn("records that tolerant-sink has skipped since it started: 1", warnings)
+    def test_skipped_rows_are_not_caught_up(self):
+        self.prepare(target="ALTER TABLE w ADD CONSTRAINT picky CHECK (id <> 400)")
+        error = self.run_replicate("tolerant", "--sink-set", "errors.tolerance=all", code=1)
+        self.assertRegex(error, r"(?s)SNAPSHOT_INCOMPLETE.*highwater snapshot tolerant public\.w")
+
+        def skipped():
+            return int(self.server.rest("GET", "/highwater/v1/connectors/tolerant-sink/overview")["skipped"])
+
+        count = skipped()
+        self.assertGreater(count, 0)
+        self.serve()
+        wait_until("the count is read back", lambda: skipped() == count)
+        self.target("ALTER TABLE w DROP CONSTRAINT picky")
+        self.assertIn(f"has skipped since it was created: {count};", self.run_replicate("tolerant"))
+        self.assertEqual(self.target("SELECT count(*) FROM w"), "600")
 
     def test_replicate_continues_after_the_source_failed_in_its_snapshot(self):
         self.prepare()

@@ -6,6 +6,7 @@ from typing import ClassVar
 from testing.support.http_sink import HttpSinkTest
 from testing.support.postgres_source import Cluster
 from testing.support.server import RestError
+from testing.support.waiting import wait_until
 
 CARD = "4111-1111"
 PLAIN_JSON = {
@@ -65,20 +66,18 @@ class Transforms(HttpSinkTest):
         self.capture(transform("MaskField$Value", fields="card"))
         self.assertNotIn(CARD, self.trail())
 
-    def test_dead_letters_of_a_masking_source_get_a_warning(self) -> None:
-        config = {"connector.class": "postgres", "name": self.name, "topic.prefix": self.name}
-        config |= {"database.hostname": "127.0.0.1", "database.port": self.cluster.port}
-        config |= {"database.user": "open", "database.dbname": "postgres"}
-        config |= {"errors.deadletterqueue.topic.name": "skipped", "errors.tolerance": "all", "topic.routing": "table"}
-
-        def validated(settings: dict[str, str]) -> str:
-            answer = self.server.rest("PUT", "/connector-plugins/postgres/config/validate", config | settings)
-            self.assertEqual(answer["error_count"], 0)
-            return json.dumps(answer)
-
-        warning = "dead-letter topic skipped can receive the values that transform a hides"
-        self.assertIn(warning, validated(transform("MaskField$Value", fields="card")))
-        self.assertNotIn(warning, validated(transform("InsertHeader", header="h", **{"value.literal": "v"})))
+    def test_dead_letters_omit_masked_values(self) -> None:
+        # The cast fails before the mask has run, and its error quotes the value.
+        settings = transform("MaskField$Value", fields="card") | {"transforms": "row,cast,a"}
+        settings |= {"transforms.row.type": "ExtractNewRecordState"}
+        settings |= {"transforms.cast.type": "Cast$Value", "transforms.cast.spec": "card:int32"}
+        settings |= {"errors.deadletterqueue.topic.name": "skipped", "errors.tolerance": "all"}
+        settings |= {"errors.deadletterqueue.context.headers.enable": "true", "debezium.defaults": "true"}
+        self.start_source(settings)
+        read = f"kcat -C -e -q -b {self.server.kafka} -t skipped -f '%k %h %s'"
+        letter = wait_until("the row is skipped", lambda: self.shell(read, check=False))
+        self.assertNotIn(CARD, letter)
+        self.assertRegex(letter, '{"id":1}.*hw.omitted=value')
 
     def test_source_removes_columns(self) -> None:
         self.capture(transform("ReplaceField$Value", exclude="card"))

@@ -44,7 +44,8 @@ impl Applier {
             let is_trail = binding.shape.identity.as_ref().is_some_and(|it| it.is_trail);
             if !is_trail
                 && !binding.table.keys.is_empty()
-                && self.context.partition_count(&entry.record.from.topic).await? > Some(1)
+                && let Some(topics) = self.context.side_topics()
+                && topics.partition_count(&entry.record.from.topic).await? > Some(1)
             {
                 tracing::warn!(
                     table = %binding.table.name,

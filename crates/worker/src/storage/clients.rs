@@ -70,6 +70,11 @@ impl Cluster {
 
 #[async_trait]
 impl SideTopics for Cluster {
+    async fn partition_count(&self, topic: &str) -> Result<Option<i32>, ConnectorError> {
+        let described = self.admin.describe_topic(topic).await;
+        Ok(described.map_err(|error| log_error(&error))?.map(|topic| topic.partitions))
+    }
+
     async fn read(
         &self,
         topic: &str,

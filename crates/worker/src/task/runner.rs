@@ -1,5 +1,7 @@
 //! Runs one task in its desired state: restarts it with backoff, drains it, and reports its status.
 
+mod skip_count;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,13 +13,13 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
+use self::skip_count::StoredSkips;
 use super::overlong::Overlong;
 use super::remedy;
 use super::rotation::UsedSecrets;
 use super::shared::{Shared, StopSignal};
 use super::sink::lag_probe::{self, LagProbe};
 use super::sink::startup as sink_opening;
-use super::skip_count::StoredSkips;
 use super::source::readers::Readers;
 use super::source::startup;
 use crate::config::Delivery;

@@ -33,6 +33,33 @@ impl Count {
     }
 }
 
+/// The counter of a task's skipped records.
+#[derive(Debug, Default)]
+pub(crate) struct Skips {
+    /// The number since these metrics began.
+    pub(crate) own: Count,
+    /// The number that was stored before then.
+    pub(crate) earlier: OnceLock<u64>,
+    /// Wakes the writer of the stored number.
+    pub(crate) grown: Notify,
+}
+
+impl Skips {
+    pub(crate) fn one(&self) {
+        self.own.one();
+        self.grown.notify_one();
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.own.get()
+    }
+
+    /// Returns the number for all runs of the task.
+    pub(crate) fn total(&self) -> u64 {
+        self.get().saturating_add(self.earlier.get().copied().unwrap_or(0))
+    }
+}
+
 /// A gauge whose value may be unknown.
 #[derive(Debug)]
 pub(crate) struct Level(AtomicI64);
@@ -175,11 +202,7 @@ pub(crate) struct TaskMetrics {
     /// Records that could not be processed.
     pub(crate) record_failures: Count,
     /// Failed records that were skipped.
-    pub(crate) skipped: Count,
-    /// The stored number of records that the task had skipped before these metrics began.
-    pub(crate) skipped_earlier: OnceLock<u64>,
-    /// Wakes the writer of that number.
-    pub(crate) has_skipped: Notify,
+    pub(crate) skipped: Skips,
     /// The number of records that were skipped after they had been passed to the sink. The sink
     /// confirms these records like written ones.
     pub(crate) skipped_by_sink: Count,
@@ -202,16 +225,6 @@ pub(crate) struct TaskMetrics {
 }
 
 impl TaskMetrics {
-    pub(crate) fn count_skip(&self) {
-        self.skipped.one();
-        self.has_skipped.notify_one();
-    }
-
-    /// Returns the number of records that the task has skipped in all its runs.
-    pub(crate) fn skipped_total(&self) -> u64 {
-        self.skipped.get().saturating_add(self.skipped_earlier.get().copied().unwrap_or(0))
-    }
-
     /// Counts records that were just acknowledged or confirmed, and updates the time of the last
     /// record.
     pub(crate) fn moved_on(&self, records: usize) {

@@ -127,6 +127,15 @@ fn dead_letter_withholds_sql_if_columns_are_excluded() {
 }
 
 #[test]
+fn dead_letter_withholds_sql_under_transforms() {
+    let layouts = sample::layouts(vec![sample::version(&["ID"])]);
+    let mut output = Output { on_decode_error: OnDecodeError::DeadLetter, ..trail() };
+    output.debezium.options.path = highwater_connector::RecordPath::Transformed;
+    let (records, _) = delivered(output, &layouts, with_a_bad_one(0), 0);
+    assert!(value(&records[0])["sql_redo"].as_str().unwrap().starts_with("(withheld"));
+}
+
+#[test]
 fn only_decode_errors_become_dead_letters() {
     let version = LayoutVersion { is_exact: false, ..sample::version(&["ID"]) };
     let output = Output { on_decode_error: OnDecodeError::DeadLetter, ..trail() };

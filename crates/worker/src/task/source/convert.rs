@@ -98,7 +98,7 @@ impl SourceConverter {
             ToleranceDecision::Skip => {
                 self.log(&failure, topic);
                 self.meter.record_failures.one();
-                self.meter.count_skip();
+                self.meter.skipped.one();
                 Ok(Outcome::LeaveOut)
             }
             ToleranceDecision::Stop => {

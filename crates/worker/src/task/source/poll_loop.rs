@@ -78,7 +78,7 @@ impl Running {
     /// Returns the named values that the source reports for the task's status. Adds the number of
     /// skipped rows if there are any.
     pub(crate) fn facts(&self) -> Vec<Fact> {
-        let (mut facts, skipped) = (self.task.facts(), self.meter.skipped_total());
+        let (mut facts, skipped) = (self.task.facts(), self.meter.skipped.total());
         let name = shell_word(&self.name);
         facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &name));
         facts.extend((skipped > 0).then(|| (SKIPPED_ROWS, skipped.to_string())));

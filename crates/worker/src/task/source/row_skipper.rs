@@ -241,7 +241,7 @@ impl RowSkipper {
             dead_letters.write(letter).await?;
         }
         self.meter.record_failures.one();
-        self.meter.count_skip();
+        self.meter.skipped.one();
         tracing::warn!(
             code = error.code,
             cause = error.what,

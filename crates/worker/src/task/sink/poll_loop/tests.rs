@@ -283,7 +283,7 @@ async fn sink_metrics_count_records_retries_skips_and_lag() {
     rig.until_committed(0, 3).await;
     let meter = Arc::clone(&running.meter);
     rig.until("caught up", async |_| meter.lag.get() == Some(0)).await;
-    let counted = [&meter.records, &meter.batches, &meter.retries, &meter.skipped];
+    let counted = [&meter.records, &meter.batches, &meter.retries, &meter.skipped.own];
     assert_eq!(counted.map(|count| count.get()), [3, 2, 1, 1]);
     // Each record has a value of one byte or `BAD`, and a header of four bytes.
     assert_eq!(meter.bytes.get(), (1 + 4) * 2 + (BAD.len() as u64 + 4));

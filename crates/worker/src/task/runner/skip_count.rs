@@ -6,8 +6,8 @@ use std::time::Duration;
 use highwater_kafka::KafkaError;
 use tokio::time::{sleep, timeout};
 
-use super::shared::Shared;
 use crate::plan::TaskPlan;
+use crate::task::shared::Shared;
 use crate::telemetry::TaskMetrics;
 
 /// The minimum time between two writes, so that a run of bad records causes few.
@@ -51,7 +51,7 @@ impl<'a> StoredSkips<'a> {
     async fn follow(&mut self) -> Infallible {
         loop {
             if self.update().await.is_ok() {
-                tokio::join!(self.meter.has_skipped.notified(), sleep(WRITE_PAUSE));
+                tokio::join!(self.meter.skipped.grown.notified(), sleep(WRITE_PAUSE));
             } else {
                 sleep(RETRY_PAUSE).await;
             }
@@ -60,14 +60,14 @@ impl<'a> StoredSkips<'a> {
 
     async fn update(&mut self) -> Result<(), KafkaError> {
         let Shared { offsets, journal, .. } = self.shared;
-        if self.meter.skipped_earlier.get().is_none() {
+        if self.meter.skipped.earlier.get().is_none() {
             let earlier = Box::pin(offsets.skip_count(&self.connector, self.task)).await?;
-            self.meter.skipped_earlier.get_or_init(|| earlier);
+            self.meter.skipped.earlier.get_or_init(|| earlier);
         }
         let count = self.meter.skipped.get();
         if count > self.written {
             let record =
-                offsets.skip_count_record(&self.connector, self.task, self.meter.skipped_total());
+                offsets.skip_count_record(&self.connector, self.task, self.meter.skipped.total());
             Box::pin(journal.write(vec![record])).await?;
             self.written = count;
         }
