@@ -31,6 +31,9 @@ class DeadLetters(SinkTest):
         self.replay()
         self.shows("SELECT * FROM t WHERE id < 2", "-1|bad", "-2|newer", "1|not read")
         self.wait("the letters are resolved", lambda: not self.keys())
+        self.assertEqual(self.fact("copies_incomplete"), "public.t")
+        self.highwater("snapshot", f"{self.name}-source", "public.t")
+        self.has_no_warning()
 
     def test_a_cancelled_read_resolves_nothing(self):
         self.prepare()

@@ -95,8 +95,9 @@ impl Decoder {
         let (shape, is_trail) = (Arc::clone(&event.shape), event.is_trail);
         let is_partial = event.is_partial && settings.write_mode != WriteMode::History;
         let is_delete = event.operation == Operation::Delete;
+        let has_row = event.before.is_some() || event.after.is_some();
         // A trail has no tombstones, unless the sink's transforms create them.
-        if event.operation != Operation::Tombstone && !(is_trail && record.is_raw()) {
+        if has_row && event.operation != Operation::Tombstone && !(is_trail && record.is_raw()) {
             self.connect.tables.note(original, hw, &shape.source_names, is_delete);
         }
         let commit_time_us = hw.and_then(|hw| hw.commit_time_us).or_else(|| source_time_us(record));

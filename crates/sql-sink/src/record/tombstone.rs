@@ -13,12 +13,27 @@ use super::shape::table_name;
 use crate::error::{Result, SinkError, bad_record, unreadable};
 use crate::settings::Settings;
 
+/// The parts that a delete and its tombstone have in common.
+#[derive(PartialEq, Eq)]
+struct DeleteId {
+    key: Option<Vec<u8>>,
+    /// The source's position and event index.
+    event: Option<(String, u64)>,
+}
+
+impl DeleteId {
+    fn of(record: &LogRecord, hw: Option<&Hw>) -> Self {
+        let key = record.key.as_deref().map(<[u8]>::to_vec);
+        Self { key, event: hw.map(|hw| (hw.position.clone(), hw.index)) }
+    }
+}
+
 /// The facts of one table's latest records in a topic.
 #[derive(Default)]
 struct Latest {
     generation: Option<Generation>,
-    /// The key in each partition in which the table's latest record is a delete.
-    deleted: HashMap<i32, Vec<u8>>,
+    /// The table's latest record in each partition, if it is a delete.
+    deleted: HashMap<i32, DeleteId>,
 }
 
 /// The source tables that the task has seen in each topic.
@@ -40,10 +55,11 @@ impl TopicTables {
             None => tables.entry(source.clone()).or_default(),
         };
         latest.generation = hw.map(|hw| hw.generation);
-        match record.key.as_ref().filter(|_| is_delete) {
-            Some(key) => latest.deleted.insert(record.from.partition, key.to_vec()),
-            None => latest.deleted.remove(&record.from.partition),
-        };
+        if is_delete {
+            latest.deleted.insert(record.from.partition, DeleteId::of(record, hw));
+        } else {
+            latest.deleted.remove(&record.from.partition);
+        }
     }
 
     /// Returns the table from which a tombstone deletes, or `None` if it changes nothing.
@@ -61,13 +77,17 @@ impl TopicTables {
         let original = &record.original;
         let seen = || self.0.get(&original.from.topic).into_iter().flatten();
         // If the sink's transforms remove the envelopes, the topic names the target table.
-        let has_envelopes = record.is_raw() || seen().any(|(source, _)| source.table.is_some());
+        let has_envelopes = record.is_raw()
+            || seen().any(|(source, _)| source.table.is_some())
+            || table_name(settings, &record.topic, &SourceNames::default()).is_err();
         if let Some(json) = header(original, SOURCE_HEADER).filter(|_| has_envelopes) {
             let invalid = |_| unreadable(format!("the header {SOURCE_HEADER} is not readable"));
             return serde_json::from_slice(json).map(Some).map_err(invalid);
         }
         let named = header(original, TABLE_HEADER).map(String::from_utf8_lossy);
-        let generation = hw_header(&original.headers).map(|hw| hw.generation);
+        let hw = hw_header(&original.headers);
+        let id = DeleteId::of(original, hw.as_ref());
+        let generation = hw.map(|hw| hw.generation);
         let mut candidates = Vec::new();
         for (source, latest) in seen() {
             if generation.zip(latest.generation).is_some_and(|(own, other)| own != other) {
@@ -77,7 +97,7 @@ impl TopicTables {
             candidates.push(match &named {
                 Some(table) if source.table.is_some() => source.with_table(table),
                 // Another connector's records can lie between a delete and its tombstone.
-                None if deleted.is_some_and(|key| original.key.as_deref() == Some(key)) => {
+                None if deleted == Some(&id) => {
                     return Ok(None);
                 }
                 _ => source.clone(),

@@ -98,6 +98,8 @@ impl Profile {
     pub(crate) fn may_withhold(&self, part: RecordPart) -> bool {
         match self.kind {
             "Filter" | "EventRouter" => true,
+            // A later transform can drop the header to which a field has moved.
+            "HeaderFrom" => self.place == part,
             "ValueToKey" => part == RecordPart::Key,
             _ => self.place == part && (self.selects || !self.hidden.is_empty()),
         }

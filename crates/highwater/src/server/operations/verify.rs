@@ -261,7 +261,8 @@ async fn plan_repair(
     let job = jobs.get(name).filter(|job| job.is_current(&operations.worker, name));
     let findings = job.as_ref().and_then(|job| job.status.lock().findings.clone());
     let (job, findings) = job.zip(findings).ok_or_else(|| {
-        let what = "this server has no finished comparison of the sink with its current settings";
+        let what =
+            "this server has no finished comparison since the sink or its source last changed";
         repair::refused(what, COMPARE_FIRST.to_owned())
     })?;
     let sink = name.to_owned();
