@@ -5,6 +5,7 @@
 
 from testing.e2e.verify.engines import Schema
 from testing.e2e.verify.test_cutover import CutoverTest
+from testing.support.waiting import wait_until
 
 PUBLICATIONS = "SELECT pubname FROM pg_publication"
 ORDERS = "SELECT id, n FROM orders ORDER BY id"
@@ -47,6 +48,26 @@ class Long(CutoverTest):
             source.run("ALTER TABLE orders ADD PRIMARY KEY (id)")
             self.replicate(source, target)
             self.assertEqual(target.run(ORDERS), "1|7\n2|7")
+
+    def test_one_partition_is_withdrawn_and_the_others_continue(self) -> None:
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        partition = """CREATE TABLE p{0} PARTITION OF orders (PRIMARY KEY (id)) FOR VALUES IN ({0});
+            INSERT INTO orders VALUES ({0}, 0);"""
+        source.run("CREATE TABLE orders (id int, n int) PARTITION BY LIST (id);" + "".join(map(partition.format, "12")))
+        self.replicate(source, target)
+        source.run("ALTER TABLE p1 DROP CONSTRAINT p1_pkey")
+
+        def is_published(names: str) -> bool:
+            self.server.rest("POST", f"/highwater/v1/connectors/{source.name}/barrier", {})
+            return source.run("SELECT tablename FROM pg_publication_tables ORDER BY 1").split() == names.split()
+
+        wait_until("the partition is withdrawn", lambda: is_published("p2"))
+        source.run(partition.format(3) + "UPDATE orders SET n = 7")
+        self.assertIn("public.p1 has no replica identity", self.command("cutover", source, target, "", 1))
+        wait_until("the others follow", lambda: target.run(ORDERS).endswith("2|7\n3|7"))
+        source.run("ALTER TABLE p1 ADD PRIMARY KEY (id)")
+        self.replicate(source, target)
+        self.assertEqual(target.run(ORDERS), source.run(ORDERS))
 
     def test_a_moved_database_can_move_again(self) -> None:
         for engine in ("postgres", "mysql"):

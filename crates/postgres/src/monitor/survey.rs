@@ -101,9 +101,16 @@ pub(crate) async fn widen(
     files: &Files,
 ) -> Result<(Inventory, QueryPoint), ConnectorError> {
     files.recall(&mut inventory, settings);
-    let Ok(Plan::Add(oids)) = plan::plan(settings, &inventory, false) else {
-        return Ok((inventory, point));
+    let siblings = withdrawal::siblings(settings, &inventory, &files.keyed);
+    let mut oids = match plan::plan(settings, &inventory, false) {
+        Ok(Plan::Add(oids)) => oids,
+        _ => Vec::new(),
     };
+    oids.retain(|oid| !siblings.contains(oid));
+    oids.extend(siblings);
+    if oids.is_empty() {
+        return Ok((inventory, point));
+    }
     // The wait for a lock blocks other DDL and VACUUM, so it is kept short.
     catalog.statement("setting the lock timeout", "SET lock_timeout = 1000").await?;
     if publish(settings, catalog, &Plan::Add(oids.clone()), &inventory).await.is_err() {

@@ -62,6 +62,8 @@ pub(crate) struct Survey {
 pub(crate) struct Files {
     pub(crate) horizon: Horizon,
     pub(crate) by_table: HashMap<u32, KnownFile>,
+    /// The OIDs of the tables that had a key.
+    pub(crate) keyed: HashSet<u32>,
     pub(crate) families: Families,
 }
 
@@ -133,6 +135,11 @@ impl Tracker {
         Files {
             horizon: self.horizon.unwrap_or_default(),
             by_table,
+            keyed: self
+                .tables()
+                .filter(|(_, it)| !it.key.is_empty() || it.has_lost_key)
+                .map(|(oid, _)| oid)
+                .collect(),
             families: self.families.clone(),
         }
     }
@@ -282,6 +289,9 @@ impl Comparer<'_> {
         // Only the stream would show a first row, so the table must have stayed published.
         let is_published = new.paths.iter().any(|path| old.paths.contains(path));
         new.is_empty |= old.is_empty && old.file == new.file && is_published;
+        new.has_lost_key = !new.ancestors.is_empty()
+            && new.key.is_empty()
+            && (old.has_lost_key || !old.key.is_empty());
         new.truncations =
             old.truncations.iter().copied().filter(|it| !visibility.sees(*it)).collect();
         for column in &mut new.columns {

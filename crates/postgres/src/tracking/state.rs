@@ -148,6 +148,9 @@ pub(crate) struct TableState {
     pub(crate) last_column: i16,
     /// The numbers of the key's columns, in ascending order.
     pub(crate) key: Vec<i16>,
+    /// Whether this partition has had a key. Its withdrawal from the publication can take several checks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_lost_key: bool,
     /// The transaction in which the table first appeared in the replication stream. Cleared once a
     /// catalog check has seen the table.
     pub(crate) first_seen: Option<Commit>,
