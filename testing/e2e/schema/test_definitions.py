@@ -1,6 +1,6 @@
 """Checks that `verify` and `cutover` compare definitions in both directions, and that a full copy follows them."""
 
-# suite: part=cutover only=replaced_trigger,detached_partition
+# suite: part=cutover only=replaced_trigger,detached_partition,renamed_label_leaves
 # suite: part=definitions full
 # suite: part=definitions-8.4 only=mysql mysql=8.4 full repeat
 # suite: part=definitions-18 only=every_kind postgres=18 full repeat
@@ -47,6 +47,9 @@ CHANGES = {
 VISITS = """CREATE TABLE visit (id int PRIMARY KEY, n int DEFAULT 1) PARTITION BY RANGE (id); CREATE INDEX ON visit (n);
     CREATE TABLE early PARTITION OF visit FOR VALUES FROM (0) TO (10);
     CREATE TABLE late PARTITION OF visit FOR VALUES FROM (10) TO (20);"""
+MOODS = """CREATE TYPE mood AS ENUM ('sad', 'ok');
+    CREATE TABLE t (id int PRIMARY KEY, mood mood DEFAULT 'sad', past mood[]);
+    INSERT INTO t VALUES (1, 'sad', '{sad}')"""
 PLACES = "SELECT tableoid::regclass, id FROM visit ORDER BY id"
 
 
@@ -177,10 +180,128 @@ class Definitions(CutoverTest):
             self.addCleanup(self.paste, "Remove", self.replicate(source, target))
             self.assertRegex(script(target), r"PRIMARY KEY \(`?b`?, ?`?a`?\)")
 
+    def test_a_key_is_created_in_its_order_at_once(self) -> None:
+        source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)", "--until-caught-up")
+        source.run("CREATE TABLE t (a int, b int, PRIMARY KEY (b, a)); INSERT INTO t VALUES (1, 2)")
+        self.replicate(source, target)
+        query = """SELECT pg_get_constraintdef(k.oid), k.xmin = t.xmin FROM pg_constraint k, pg_type t
+            WHERE conname = 't_pkey' AND typname = 't'"""
+        self.assertEqual(target.run(query), "PRIMARY KEY (b, a)|t")
+
+    def test_a_later_table_has_its_generated_columns_in_place(self) -> None:
+        source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)")
+        for name, key in (("plain", "id"), ("keyed", "twice, id")):
+            source.run(f"""CREATE TABLE {name} (id int, twice int GENERATED ALWAYS AS (id * 2) STORED, n int,
+                PRIMARY KEY ({key})); INSERT INTO {name} (id) VALUES (1), (2)""")
+        self.replicate(source, target)
+        source.run("UPDATE plain SET n = 1; UPDATE keyed SET n = 1; DELETE FROM keyed WHERE id = 1")
+        self.assert_moves(source, target)
+
+    def test_a_later_table_is_dropped_with_its_view(self) -> None:
+        source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)")
+        source.run("CREATE TABLE t (id int PRIMARY KEY); CREATE VIEW v AS TABLE t")
+        self.replicate(source, target)
+        source.run("DROP TABLE t CASCADE")
+        self.assert_moves(source, target)
+
     def test_a_routine_that_mysql_hides_is_not_dropped(self) -> None:
-        source, target = self.begin("CREATE TABLE t (id int PRIMARY KEY); CREATE PROCEDURE p() SELECT 7", FULL, "mysql")
+        source, target = self.pair("mysql", "mysql")
         user = f"{source.name}_user"
-        source.run(f"CREATE USER {user} IDENTIFIED BY '{PASSWORD}'; GRANT SELECT ON {source.name}.* TO {user}")
-        printed = self.shell(f"highwater cutover {source.url(f'{user}:{PASSWORD}')} {target.url()}", 3)
-        self.assertIn("--accept 'procedure p'", printed)
+        source.run(f"""CREATE PROCEDURE p() SELECT 7; CREATE USER {user} IDENTIFIED BY '{PASSWORD}';
+            GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {user};
+            GRANT SELECT ON {source.name}.* TO {user}""")
+        url = source.url(f"{user}:{PASSWORD}")
+        self.addCleanup(self.paste, "Remove", self.replicate(url, target, FULL))
+        source.run(f"REVOKE SELECT ON *.* FROM {user}")
+        self.assertIn("--accept 'procedure p'", self.shell(f"highwater cutover {url} {target.url()}", 3))
         self.assertEqual(target.run("CALL p()"), "7")
+        self.assertIn("may lack routines", self.shell(f"highwater verify {url} {target.url()}"))
+
+    def test_the_order_of_mysql_triggers_is_compared(self) -> None:
+        source, target = Schema.create("mysql"), Schema.create("mysql")
+        trigger = "CREATE TRIGGER {} BEFORE INSERT ON t FOR EACH ROW SET NEW.id = 1;"
+        for database, names in ((source, "ab"), (target, "ba")):
+            database.run("CREATE TABLE t (id int PRIMARY KEY);" + "".join(map(trigger.format, names)))
+        self.assertEqual(self.listed(source, target), {f"order of triggers BEFORE INSERT of {target.table('t')}"})
+
+    def test_a_later_mysql_table_loses_the_sinks_comment(self) -> None:
+        source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)", FULL, "mysql")
+        source.run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.assert_moves(source, target)
+        source.run("INSERT INTO t VALUES (2)")
+        self.command("cutover", source, target, "--apply-changes")
+
+    def test_every_kind_that_is_never_copied_is_named(self) -> None:
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        name = source.name
+        source.run(f"""SET allow_in_place_tablespaces = on; CREATE TABLESPACE {name} LOCATION '';
+            SET default_tablespace = {name}; CREATE TABLE t (id int PRIMARY KEY);
+            CREATE PUBLICATION same FOR TABLE t; CREATE PUBLICATION p FOR TABLE t WHERE (id > 1);
+            CREATE SUBSCRIPTION s CONNECTION 'port=1' PUBLICATION p WITH (connect = false);
+            CREATE ROLE {name}; GRANT CREATE ON DATABASE {name} TO {name};
+            SET ROLE {name}; CREATE EXTENSION citext VERSION '1.4'""")
+        target.run("""CREATE TABLE t (id int PRIMARY KEY); CREATE EXTENSION citext;
+            CREATE PUBLICATION same FOR TABLE t; CREATE PUBLICATION p FOR TABLE t WHERE (id > 2)""")
+        places = {"tablespace of public.t", "tablespace of index t_pkey of public.t"}
+        others = {"subscription s", "version of extension citext"}
+        self.assertEqual(self.listed(source, target), places | others)
+        owner, publication = (note for note in self.notes(source, target) if note.startswith("remark"))
+        self.assertIn("extension citext belongs to postgres", owner)
+        self.assertIn("publication p differs", publication)
+
+    def test_a_pipeline_without_a_ledger_drops_its_outdated_objects(self) -> None:
+        source, target = self.begin("""CREATE TABLE t (id int PRIMARY KEY); CREATE VIEW v AS TABLE t;
+            CREATE TRIGGER quiet BEFORE UPDATE ON t FOR EACH ROW
+            EXECUTE FUNCTION suppress_redundant_updates_trigger()""")
+        target.run("DELETE FROM highwater_tables WHERE target_table LIKE '+.%'")
+        source.run("DROP VIEW v; DROP TRIGGER quiet ON t")
+        self.assert_moves(source, target)
+
+    def test_a_prepared_target_attaches_an_existing_table(self) -> None:
+        table = "CREATE TABLE next (LIKE visit INCLUDING ALL);"
+        for prepared in (VISITS, VISITS + table):
+            rows = "INSERT INTO visit VALUES (1); INSERT INTO next VALUES (21)"
+            source, target = self.begin(VISITS + table + rows, "--until-caught-up", prepared=prepared)
+            source.run("ALTER TABLE visit ATTACH PARTITION next FOR VALUES FROM (20) TO (30)")
+            source.run("INSERT INTO visit VALUES (22)")
+            self.replicate(source, target)
+            self.assertEqual(target.run(PLACES).split(), ["early|1", "next|21", "next|22"])
+            self.assertEqual(self.listed(source, target), set())
+
+    def test_a_renamed_label_leaves_the_rows_and_the_type(self) -> None:
+        source, target = self.begin(MOODS, "--until-caught-up")
+        source.run("ALTER TYPE mood RENAME VALUE 'sad' TO 'low'")
+        self.replicate(source, target)
+        self.assertEqual(target.run("SELECT *, enum_range(mood) FROM t"), "1|low|{low}|{low,ok}")
+        target.run("CREATE VIEW mine AS TABLE t")
+        source.run("ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'")
+        self.assertRegex(self.replicate(source, target), "type public.mood: the removal of .*'ok'")
+
+    def test_no_level_keeps_an_old_label_from_or_into_mysql(self) -> None:
+        for engine, level in (("postgres", "none"), ("postgres", "full"), ("mysql", "tables"), ("mysql", "full")):
+            source, target = Schema.create("postgres"), Schema.create(engine)
+            source.run(MOODS)
+            self.addCleanup(self.paste, "Remove", self.replicate(source, target, f"--until-caught-up --schema {level}"))
+            source.run("ALTER TYPE mood RENAME VALUE 'sad' TO 'low'")
+            self.replicate(source, target)
+            self.assertNotRegex(script(target) + target.run("SELECT * FROM t"), r"\bsad\b", (engine, level))
+        source, target = Schema.create("mysql"), Schema.create("postgres")
+        source.run("CREATE TABLE t (id int PRIMARY KEY, m enum('sad', 'ok') DEFAULT 'ok'); INSERT t (id) VALUES (1)")
+        self.addCleanup(self.paste, "Remove", self.replicate(source, target, FULL))
+        source.run("ALTER TABLE t MODIFY m enum('low', 'ok') DEFAULT 'ok'")
+        self.replicate(source, target)
+        self.assertEqual(
+            target.run(f"INSERT INTO {source.name}.t VALUES (2) RETURNING m, enum_range(m)"), "ok|{low,ok}"
+        )
+
+    def test_an_excluded_column_gets_no_not_null_in_postgres_or_mysql(self) -> None:
+        sql = "CREATE TABLE t (id int PRIMARY KEY, pin int NOT NULL DEFAULT 4, n int NOT NULL) {};"
+        sql += "INSERT INTO t VALUES (1, 2, 3)"
+        for engine, rest, rule in (
+            ("mysql", "", "--exclude-columns t.pin"),
+            ("postgres", "", "--set 'column.include.list=.*[.](id|n)'"),
+            ("postgres", "PARTITION BY LIST (id); CREATE TABLE p PARTITION OF t DEFAULT", "--exclude-columns t.pin"),
+        ):
+            with self.subTest(engine=engine, rule=rule):
+                _, target = self.begin(sql.format(rest), f"{FULL} {rule}", engine)
+                self.assertRegex(script(target), r"\bn\b.*NOT NULL")

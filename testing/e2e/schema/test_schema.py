@@ -280,9 +280,8 @@ class EmptyTarget(ReplicateTest):
         flags = "--sink-set write.mode=soft_delete --sink-set 'table.name.format=copy.${source.table}'"
         printed = self.replicate(source, target, f"--until-caught-up {flags} --set 'column.exclude.list=.*[.]n'")
         self.addCleanup(self.paste, "Remove", printed)
-        # An excluded column is NULL in every row.
-        rejected = re.findall(r"warning  left out.*\n  ([^:]*)", printed)
-        self.assertEqual(rejected, ["NOT NULL of column n of copy.client"])
+        # An excluded column is NULL in every row, so its NOT NULL is not attempted.
+        self.assertNotIn("warning  left out", printed)
         self.assertRegex(printed, "unique index client_mail_key .*UNIQUE")
         self.assertEqual(re.findall(r"UNIQUE INDEX (\w+)", target.run(INDEXES)), ["client_pkey", "sale_pkey"])
         self.assertEqual(target.run("SELECT DISTINCT pg_typeof(level) FROM copy.client"), "copy.level")

@@ -55,6 +55,9 @@ pub(crate) struct Mapping {
     /// The ids of the columns whose constant default the sink has applied, or has listed in `unfilled`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) defaulted: Vec<String>,
+    /// The ids of the columns that the source excludes. Descriptions list them, but rows have no values.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) excluded: Vec<String>,
     /// Whether the inherited columns belonged to a table that this one has replaced. Those that
     /// this table lacks then count as dropped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -202,10 +205,12 @@ impl Mapping {
         })
     }
 
-    /// Returns the names of the target columns that change records no longer contain.
+    /// Returns the names of the target columns for which change records have no values.
     pub(crate) fn withheld_columns(&self) -> Vec<String> {
         let is_withheld = |column: &&MappedColumn| {
-            column.holds.as_ref().is_some_and(|source| source.state == ColumnState::Withheld)
+            column.holds.as_ref().is_some_and(|source| {
+                source.state == ColumnState::Withheld || self.excluded.contains(&source.id)
+            })
         };
         self.columns.iter().filter(is_withheld).map(|column| column.name.clone()).collect()
     }

@@ -113,6 +113,7 @@ impl Planner<'_> {
     /// step if a target column must first be checked for existing values.
     pub(crate) fn match_columns(&self, mapping: &mut Mapping) -> Option<Step> {
         let Identity { dropped, excluded, is_trail, .. } = self.identity;
+        mapping.excluded.clone_from(excluded);
         let is_first = mapping.columns.iter().all(|column| column.holds.is_none());
         let mut step = None;
         for (at, wanted) in self.unmapped(mapping) {

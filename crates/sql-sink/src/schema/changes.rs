@@ -353,8 +353,8 @@ impl Comparison<'_> {
             || self.created.generated.get(&old.name).is_some_and(is_applied)
     }
 
-    /// Returns the statement that puts the primary key's columns into the source's order. Records
-    /// show only which columns the key has, so the sink creates it in the table's order.
+    /// Returns the statement that puts the primary key's columns into the source's order. It differs
+    /// after a change of the key, and in a table that was created without the source's catalog.
     pub(super) fn key_order(&self) -> Option<Change> {
         let (Editor { target, table }, key) = (self.editor, &self.wanted.key);
         if table.key == *key || BTreeSet::from_iter(&table.key) != BTreeSet::from_iter(key) {

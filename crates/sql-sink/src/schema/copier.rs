@@ -36,6 +36,17 @@ const ROUTINES_AND_VIEWS: &str = "
     SELECT format('%s.%s', schemaname, viewname), encode(sha256(convert_to(definition, 'UTF8')), 'hex')
     FROM pg_views WHERE schemaname NOT IN ('pg_catalog', 'information_schema')";
 
+/// Lists the views, triggers and policies that are newer than Highwater's tables. Each row has the
+/// [`Entry::key`] and the id for the ledger.
+const NEWER_OBJECTS: &str = "
+    SELECT concat(kind, ' ', nspname, '.', relname, ' ' || name), concat(lower(kind), ' ', class, ':', id, ' ', name)
+    FROM (SELECT CASE relkind WHEN 'm' THEN 'MATERIALIZED VIEW' ELSE 'VIEW' END, tableoid, oid, oid, NULL::name
+            FROM pg_class WHERE relkind IN ('v', 'm')
+        UNION ALL SELECT 'TRIGGER', tableoid, oid, tgrelid, tgname FROM pg_trigger
+        UNION ALL SELECT 'POLICY', tableoid, oid, polrelid, polname FROM pg_policy) found(kind, class, id, relation, name)
+    JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE id > 'highwater_tables'::regclass::oid";
+
 /// The most times that the copier creates what is missing. The removal of an outdated object can take
 /// others with it, or make room for them.
 const ROUNDS: usize = 5;
@@ -297,6 +308,8 @@ impl Copier {
         if let (Some(entries), None) = (&self.entries, &preexisting) {
             preexisting = Some(self.own_definitions(entries).await?);
         }
+        let foreign = preexisting.iter().flatten().map(|name| format!("VIEW {name}")).collect();
+        adopt_dumped(runner, &(&dumped - &foreign)).await?;
         let can_block = |entry: &&Entry| {
             ["VIEW", "MATERIALIZED VIEW", "TRIGGER", "POLICY"].contains(&&*entry.kind)
         };
@@ -357,7 +370,7 @@ impl Copier {
             return Ok(());
         }
         let source = self.source(&Vec::from_iter(roots.iter().cloned())).await?;
-        partitions::extend_prepared(runner, session, &source.catalog, &roots).await
+        partitions::extend_prepared(runner, session, &source.catalog, &roots, true).await
     }
 
     /// Returns the full name of each selected table's copy, in a target of the source's engine.
@@ -497,4 +510,22 @@ impl Copier {
         };
         runner.create_all(views.iter().filter_map(refresh).collect()).await
     }
+}
+
+/// Begins the ledger of a pipeline whose release recorded only the names of the `dumped` objects.
+async fn adopt_dumped(runner: &mut Runner<'_>, dumped: &BTreeSet<String>) -> Result<()> {
+    if dumped.is_empty() {
+        return Ok(());
+    }
+    let mut ledger = runner.store().ledger().await?;
+    if ledger.copies_all || ledger.has_ids() {
+        return Ok(());
+    }
+    let rows = runner.target.query(NEWER_OBJECTS).await?;
+    for [key, id] in rows.into_iter().flat_map(<[String; 2]>::try_from) {
+        if dumped.contains(&key) {
+            ledger.add_id(id);
+        }
+    }
+    runner.store().set_ledger(&ledger).await
 }

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 
 use highwater_connector::{ConnectorError, Retry, SinkContext};
 
-use super::changes::Created;
+use super::changes::{Created, Effect};
 use super::foreign::Converter;
-use super::model::Catalog;
+use super::model::{Catalog, Column, Table};
 use super::reader::Reader;
 use super::reconcile::{Scope, needs_loosening, reconcile};
 use super::runner::Runner;
 use super::store::{Managed, Store};
+use super::text::mentions;
 use super::{Level, Reason, partitions, read_only, shared_engine};
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::evolve::Mapping;
@@ -86,6 +87,8 @@ pub(crate) struct Follower {
     warning: Option<String>,
     /// The warning about the parts of the source's catalog that the last check could not read.
     unread: Option<String>,
+    /// The keys of tables that may be created next. A source connector reads all tables at once.
+    keys: BTreeMap<TableName, Vec<String>>,
 }
 
 impl Default for Follower {
@@ -103,6 +106,7 @@ impl Default for Follower {
             failures: 0,
             warning: None,
             unread: None,
+            keys: BTreeMap::new(),
         }
     }
 }
@@ -222,15 +226,38 @@ impl Follower {
         needs_loosening(settings, &mut session, &source, &mut managed, scope).await
     }
 
-    /// Returns the statement that creates the table of `shape`: the sink's `plain` one, which a full
-    /// copy extends with the source's partitions.
+    /// Returns `shape` with its key in the order of the source's catalog, which records do not show.
+    async fn with_key_order(&mut self, settings: &Settings, shape: &Shape) -> Option<Arc<Shape>> {
+        let name = source_table(&shape.source.as_ref()?.1);
+        if shape.key.len() < 2 || settings.schema_copy.level == Level::None {
+            return None;
+        }
+        // Without the catalog, a later check corrects the order.
+        if !self.keys.contains_key(&name) && self.failures == 0 && self.may_log_in(settings).await {
+            let read =
+                read_source(settings, self.trail.as_ref(), std::slice::from_ref(&name)).await;
+            let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok()?;
+            self.keys = catalog.tables.into_iter().map(|table| (table.name, table.key)).collect();
+        }
+        let key = self.keys.remove(&name)?;
+        let place = |at: &usize| key.iter().position(|own| *own == shape.columns[*at].name);
+        let is_same =
+            key.len() == shape.key.len() && shape.key.iter().all(|at| place(at).is_some());
+        is_same.then(|| shape.modified(|ordered| ordered.key.sort_by_key(place)))
+    }
+
+    /// Returns the statement that creates the table of `shape`, with the key and, in a full copy, the
+    /// generated columns and partitions that the source's catalog has. `token` identifies a MySQL table.
     pub(crate) async fn creation(
         &mut self,
         target: &mut Target,
         settings: &Settings,
         shape: &Shape,
-        plain: String,
+        token: Option<&str>,
     ) -> Result<String> {
+        let ordered = self.with_key_order(settings, shape).await;
+        let shape = ordered.as_deref().unwrap_or(shape);
+        let plain = crate::sql::creation(settings.engine(), target.collation(), shape, token);
         let name = &shape.table;
         // Only the catalog shows that a record under a table's own name is of a partitioned one.
         let is_mirror = settings.schema_copy.level == Level::Full
@@ -246,12 +273,24 @@ impl Follower {
         let read = read_source(settings, None, std::slice::from_ref(name)).await;
         let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok();
         let source = catalog.as_ref().and_then(|catalog| catalog.table(name));
-        let Some(source) = source.filter(|table| !table.partitioning.is_empty()) else {
-            return Ok(plain);
-        };
+        let Some(source) = source else { return Ok(plain) };
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
-        store.set_created(name, &Created { partitions, ..Created::default() }).await?;
-        Ok(partitions::partitioned(&plain, source))
+        let mut created = Created { partitions, ..Created::default() };
+        let mut statements = vec![with_generated(&plain, shape, source, &mut created), plain];
+        statements.dedup();
+        if !source.partitioning.is_empty() {
+            statements.iter_mut().for_each(|sql| *sql = partitions::partitioned(sql, source));
+        }
+        if created != Created::default() || !source.partitioning.is_empty() {
+            store.set_created(name, &created).await?;
+        }
+        Ok(match &statements[..] {
+            // An expression can need a function or a column that the target has yet to get.
+            [whole, plain] => {
+                partitions::block(&format!("{whole}; EXCEPTION WHEN others THEN {plain};"))
+            }
+            _ => statements.concat(),
+        })
     }
 
     /// Returns false if the present secrets have been rejected.
@@ -318,7 +357,8 @@ impl Follower {
         };
         self.applied = None;
         let mut session = read_only(&settings.current_address().await, "target").await?;
-        partitions::extend_prepared(runner, &mut session, &source, &prepared).await?;
+        let is_settled = occasion == Occasion::Periodic;
+        partitions::extend_prepared(runner, &mut session, &source, &prepared, is_settled).await?;
         let outcome = reconcile(runner, &mut session, &source, &mut managed, scope).await?;
         if scope.tightens {
             let is_complete = runner.rejected.is_empty() && !outcome.is_partial;
@@ -332,6 +372,37 @@ impl Follower {
         }
         Ok(())
     }
+}
+
+/// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.
+/// PostgreSQL could only append them later.
+fn with_generated(creation: &str, shape: &Shape, source: &Table, created: &mut Created) -> String {
+    let engine = Engine::Postgres;
+    let is_delivered = |column: &Column| shape.columns.iter().any(|own| own.name == column.name);
+    let mut sql = creation.to_owned();
+    for (at, column) in source.columns.iter().enumerate() {
+        // Such a column gets its final type later, which an expression on it would prevent.
+        let is_retyped = |own: &Column| {
+            (own.is_custom || !own.collation.is_empty()) && mentions(&column.generated, &own.name)
+        };
+        if column.generated.is_empty()
+            || is_delivered(column)
+            || source.columns.iter().any(is_retyped)
+        {
+            continue;
+        }
+        let Some(next) = source.columns[at..].iter().find(|own| is_delivered(own)) else { break };
+        // The key's list has no space after a name, but a name with quotes can contain the same text.
+        let start = format!("{} ", engine.quoted(&next.name));
+        let is_clear =
+            creation.matches(&start).count() == 1 + usize::from(shape.table.table == next.name);
+        let Some(place) = sql.rfind(&start).filter(|_| is_clear) else { continue };
+        let definition = Column { is_nullable: true, ..column.clone() }.definition(engine);
+        sql.insert_str(place, &format!("{definition}, "));
+        let expression = column.generated.clone();
+        created.record(&Effect::Generated { column: column.name.clone(), expression });
+    }
+    sql
 }
 
 async fn read_source(

@@ -12,7 +12,7 @@
 //! - `behaviour` replaces the collations and column clauses that another engine lacks.
 //! - `runner` runs them, and `store` records what Highwater has created.
 //! - `obstacles` finds what to remove when the target rejects a record or a migration.
-//! - `partitions` follows those of a PostgreSQL table.
+//! - `partitions` follows those of a PostgreSQL table, and `labels` the removals from an enum.
 //! - `definitions` compares every kind of object, and follows drops and replacements.
 
 mod behaviour;
@@ -25,6 +25,7 @@ mod dump;
 mod follower;
 mod foreign;
 mod foreign_defaults;
+mod labels;
 mod links;
 mod model;
 mod objects;

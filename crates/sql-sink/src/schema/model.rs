@@ -104,6 +104,8 @@ pub(super) struct Partition {
     pub(super) name: String,
     /// The `PARTITION OF` clause with the bounds.
     pub(super) clause: String,
+    /// The `FOR VALUES` clause, or `DEFAULT`.
+    pub(super) bounds: String,
     pub(super) table: TableName,
     /// The quoted, schema-qualified name of the table that directly contains it.
     pub(super) parent: String,

@@ -20,7 +20,7 @@ use crate::types::Engine;
 /// The start of the name of a partition that the source does not have.
 const SPARE: &str = "highwater_spare_";
 
-fn block(body: &str) -> String {
+pub(super) fn block(body: &str) -> String {
     format!("DO {}", literal(&format!("DECLARE item record; names text; BEGIN {body} END")))
 }
 
@@ -109,11 +109,14 @@ pub(super) struct Layout<'a> {
     missing: Vec<&'a Partition>,
     /// The partitions that Highwater has created and the source lacks, the innermost ones first.
     outdated: Vec<&'a Partition>,
+    /// The missing partitions that exist as the emptied copies of tables which the source has attached.
+    emptied: Vec<&'a Partition>,
 }
 
 impl<'a> Layout<'a> {
     pub(super) fn new(source: &'a Table, actual: &'a Table, created: &BTreeSet<String>) -> Self {
-        let mut layout = Self { actual, missing: Vec::new(), outdated: Vec::new() };
+        let mut layout =
+            Self { actual, missing: Vec::new(), outdated: Vec::new(), emptied: Vec::new() };
         // Otherwise the name has come to mean another table, which the sink has yet to learn.
         if source.name != actual.name || source.partitioning != actual.partitioning {
             return layout;
@@ -134,6 +137,32 @@ impl<'a> Layout<'a> {
         !self.missing.is_empty()
     }
 
+    fn addition(&self, new: &Partition) -> String {
+        match self.emptied.contains(&new) {
+            true => {
+                format!("ALTER TABLE {} ATTACH PARTITION {} {}", new.parent, new.name, new.bounds)
+            }
+            false => new.creation(),
+        }
+    }
+
+    /// Finds the tables that have the names of missing partitions, and that the sink has given up.
+    async fn find_emptied(&mut self, runner: &mut Runner<'_>) -> Result<()> {
+        for &new in &self.missing {
+            if is_separate(runner, new).await?
+                && !runner.target.remembers(&new.table).await?
+                && runner
+                    .target
+                    .query(&format!("SELECT 1 FROM {} LIMIT 1", new.name))
+                    .await?
+                    .is_empty()
+            {
+                self.emptied.push(new);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the statement that replaces the outdated partitions with the missing ones, and moves
     /// their rows and those of the default partitions.
     fn rearrangement(&self) -> String {
@@ -151,7 +180,7 @@ impl<'a> Layout<'a> {
         };
         let stashes: String = self.actual.partitions.iter().filter(is_emptied).map(stash).collect();
         let removals: String = self.outdated.iter().map(|own| own.removal()).collect();
-        let creations: String = self.missing.iter().map(|own| own.creation() + ";").collect();
+        let creations: String = self.missing.iter().map(|own| self.addition(own) + ";").collect();
         let restore = format!(
             "EXECUTE format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE TABLE pg_temp.highwater_moved', {oid}, names);"
         );
@@ -174,6 +203,7 @@ impl<'a> Layout<'a> {
     /// Changes the partitions. Empty ones are dropped only if `tidies` is true, because a batch that
     /// is being retried may need them. Returns false if a later check has more to do.
     pub(super) async fn apply(mut self, runner: &mut Runner<'_>, tidies: bool) -> Result<bool> {
+        self.find_emptied(runner).await?;
         let mut failure = None;
         for new in std::mem::take(&mut self.missing) {
             let has_bounds = |old: &&Partition| {
@@ -184,7 +214,7 @@ impl<'a> Layout<'a> {
                 Some(at) => {
                     Engine::Postgres.renaming(&self.outdated[at].table, &new.table).join("; ")
                 }
-                None => new.creation(),
+                None => self.addition(new),
             };
             if self.missing.iter().any(|failed| failed.name == new.parent) {
                 self.missing.push(new);
@@ -217,13 +247,25 @@ impl<'a> Layout<'a> {
     }
 }
 
+/// Returns true if the target has a table of the partition's name that is no partition.
+async fn is_separate(runner: &mut Runner<'_>, partition: &Partition) -> Result<bool> {
+    let sql = format!(
+        "SELECT 1 FROM pg_class WHERE oid = {} AND relkind IN ('r', 'p') AND NOT relispartition",
+        oid(&partition.table)
+    );
+    Ok(!runner.target.query(&sql).await?.is_empty())
+}
+
 /// Creates the source's new partitions in the partitioned tables `names`, which the operator has
 /// created. A table that shares no partition with its source has a layout of its own, and keeps it.
+///
+/// `is_settled` is false while the sink has a batch to write.
 pub(super) async fn extend_prepared(
     runner: &mut Runner<'_>,
     session: &mut ReadOnlySession,
     source: &Catalog,
     names: &BTreeSet<TableName>,
+    is_settled: bool,
 ) -> Result<()> {
     for actual in Reader::Separate(session).tables(names).await? {
         let Some(source) = source.table(&actual.name) else { continue };
@@ -233,7 +275,16 @@ pub(super) async fn extend_prepared(
             layout
                 .missing
                 .retain(|new| actual.partitions.iter().all(|own| own.clause != new.clause));
-            layout.apply(runner, false).await?;
+            let missing = layout.missing.clone();
+            layout.apply(runner, is_settled).await?;
+            // The sink gives up an attached table's copy in the transaction that needs the partition.
+            for new in missing.into_iter().filter(|_| !is_settled) {
+                if is_separate(runner, new).await?
+                    && !runner.target.query(&lacking_spares(&actual.name)).await?.is_empty()
+                {
+                    runner.attempt(&add_spares(&actual.name), None).await?;
+                }
+            }
         }
     }
     Ok(())

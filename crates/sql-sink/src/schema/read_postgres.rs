@@ -133,6 +133,7 @@ pub(super) async fn tables(
             (SELECT json_agg(json_build_object('name', relid::text, 'clause', concat('PARTITION OF ', parentrelid, ' ',
                     pg_get_expr(p.relpartbound, relid), ' PARTITION BY ' || pg_get_partkeydef(relid)),
                     'table', json_build_object('schema', pn.nspname, 'table', p.relname), 'parent', parentrelid::text,
+                    'bounds', pg_get_expr(p.relpartbound, relid),
                     'is_default', pg_get_expr(p.relpartbound, relid) = 'DEFAULT') ORDER BY level, relid::text)
              FROM pg_partition_tree(CASE WHEN c.relkind = 'p' THEN c.oid END) JOIN pg_class p ON p.oid = relid
              JOIN pg_namespace pn ON pn.oid = p.relnamespace WHERE level > 0) AS partitions,

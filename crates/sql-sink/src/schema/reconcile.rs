@@ -7,7 +7,7 @@ use highwater_database::ReadOnlySession;
 
 use super::changes::{Change, Comparison, Editor};
 use super::links::Links;
-use super::model::{Catalog, ObjectKind, Omission, Reason, Table};
+use super::model::{Catalog, Column, ObjectKind, Omission, Reason, Table};
 use super::objects::SharedNames;
 use super::partitions::Layout;
 use super::prerequisites::{Relocation, claims, creations, new_labels};
@@ -15,7 +15,7 @@ use super::reader::Reader;
 use super::runner::Runner;
 use super::store::Managed;
 use super::wanted::{Translator, Wanted};
-use super::{Level, obstacles, target_catalog};
+use super::{Level, labels, obstacles, target_catalog};
 use crate::error::{Cause, Result};
 use crate::record::TableName;
 use crate::settings::{Settings, WriteMode};
@@ -125,11 +125,15 @@ fn subjects<'a>(
             continue;
         }
         let mut wanted = translator.wanted(own, actual);
-        // New rows have no value for a column that was excluded after the table's creation.
-        for column in wanted.table.columns.iter_mut().filter(|it| it.generated.is_empty()) {
-            column.is_nullable |= managed.withheld.contains(&column.name)
-                && column.default.is_empty()
-                && column.identity.is_empty();
+        // An excluded column is NULL in new rows unless it has a default, and maybe in the old ones.
+        let is_withheld =
+            |it: &&mut Column| it.generated.is_empty() && managed.withheld.contains(&it.name);
+        for column in wanted.table.columns.iter_mut().filter(is_withheld) {
+            if actual.column(&column.name).is_some_and(|own| own.is_nullable) {
+                column.is_nullable = true;
+                column.identity.clear();
+            }
+            column.is_nullable |= column.default.is_empty() && column.identity.is_empty();
         }
         subjects.push(Subject { managed, source: own, actual, wanted, catalog: source });
     }
@@ -213,6 +217,13 @@ pub(super) async fn reconcile(
                 outcome.is_partial |= !layout.apply(runner, scope.tightens).await?;
             }
         }
+        // A table that keeps old rows still needs their labels.
+        if step == Step::ForeignKeys && translator.is_mirror() && !outcome.is_partial {
+            let wanted: Vec<_> = subjects.iter().map(|subject| &subject.wanted).collect();
+            let tables: Vec<_> = subjects.iter().map(|subject| subject.actual).collect();
+            let needed = translator.relocation.needed(&wanted);
+            labels::remove_surplus(runner, &target, &needed, &tables).await?;
+        }
     }
     Ok(outcome)
 }
@@ -273,8 +284,11 @@ async fn apply_step(
         }
     };
     // The sink relaxes only a table with a stored record, and a new column type leaves that unchanged.
-    if created != managed.created || !changes.is_empty() {
+    // In a full copy, views and foreign keys can depend on a table that has no objects of its own.
+    let lacks_record = !managed.is_stored && runner.settings.schema_copy.level == Level::Full;
+    if created != managed.created || !changes.is_empty() || lacks_record {
         runner.store().set_created(&managed.name, &created).await?;
+        managed.is_stored = true;
     }
     managed.created = created.clone();
     // A new expression can need a column that the sink has yet to add.

@@ -46,9 +46,11 @@ pub(super) struct Managed {
     /// The names of the columns that appear in the table's change records. Empty until the first
     /// record arrives.
     pub(super) delivered: Vec<String>,
-    /// The names of the columns that the records had, and no longer have.
+    /// The names of the columns for which the records have no values.
     pub(super) withheld: Vec<String>,
     pub(super) created: Created,
+    /// Whether the target has a row for `created`. A table that the sink has created starts without.
+    pub(super) is_stored: bool,
 }
 
 impl Managed {
@@ -60,6 +62,7 @@ impl Managed {
             delivered: Vec::new(),
             withheld: Vec::new(),
             created: Created::default(),
+            is_stored: false,
         }
     }
 }
@@ -221,6 +224,7 @@ impl Store<'_> {
             mappings.iter().filter(|mapping| mapping.member.is_none() && !mapping.is_dropped)
         {
             let stored = rows.remove(&format!("+{}", mapping.table)).and_then(parse);
+            let is_stored = stored.is_some();
             let created = stored.or_else(|| mapping.is_created.then(Created::default));
             let is_in_place = !mapping.is_shared && mapping.table == mapping.wanted;
             let Some(((_, origin), created)) =
@@ -236,6 +240,7 @@ impl Store<'_> {
                 delivered,
                 withheld: mapping.withheld_columns(),
                 created,
+                is_stored,
             });
         }
         for (row, json) in rows {
@@ -250,6 +255,7 @@ impl Store<'_> {
                 delivered: Vec::new(),
                 withheld: Vec::new(),
                 created,
+                is_stored: true,
             });
         }
         managed

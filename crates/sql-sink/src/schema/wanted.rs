@@ -175,7 +175,8 @@ impl Translator<'_> {
         let may_generate = self.is_same_engine()
             && self.write_mode != WriteMode::History
             && (is_generated_already
-                || !self.has_column_rules && !table.key.contains(&source.name));
+                || !self.has_column_rules
+                    && (existing.is_none() || !table.key.contains(&source.name)));
         if !source.generated.is_empty() && !may_generate {
             let kind =
                 if existing.is_some() { "generation expression" } else { "generated column" };

@@ -1,10 +1,47 @@
-//! Finds the MySQL tables whose triggers the user cannot see.
+//! Finds the triggers and other objects that a MySQL user cannot see.
 //!
 //! MySQL lists a table's triggers only to a user with the TRIGGER privilege, but fires them for
 //! everybody. MariaDB 10.11 lists them to every user who may write the table.
 
 /// The first MariaDB release that is known to list triggers without the TRIGGER privilege.
 const LISTING_MARIADB: [u32; 2] = [10, 11];
+
+/// Kinds of object that `information_schema` lists only to some users.
+pub(crate) struct Guarded {
+    pub(crate) label: &'static str,
+    pub(crate) kinds: &'static [&'static str],
+    /// The privileges on a database, each of which shows all such objects in it.
+    pub(crate) privileges: &'static [&'static str],
+    /// Whether SELECT on the whole server also shows them.
+    is_shown_to_readers: bool,
+}
+
+const GUARDED: [Guarded; 4] = [
+    Guarded {
+        label: "triggers",
+        kinds: &["trigger"],
+        privileges: &["TRIGGER"],
+        is_shown_to_readers: false,
+    },
+    Guarded {
+        label: "events",
+        kinds: &["event"],
+        privileges: &["EVENT"],
+        is_shown_to_readers: false,
+    },
+    Guarded {
+        label: "views",
+        kinds: &["view", "sequence"],
+        privileges: &["SELECT"],
+        is_shown_to_readers: true,
+    },
+    Guarded {
+        label: "routines",
+        kinds: &["function", "procedure", "package", "package body"],
+        privileges: &["EXECUTE", "ALTER ROUTINE", "CREATE ROUTINE", "SHOW_ROUTINE"],
+        is_shown_to_readers: true,
+    },
+];
 
 /// The lines of SHOW GRANTS, which include the privileges of the user's active roles.
 pub(crate) struct Grants {
@@ -25,10 +62,24 @@ impl Grants {
 
     /// Returns true if the user has the TRIGGER privilege for a table.
     pub(crate) fn has_trigger(&self, database: &str, table: &str) -> bool {
+        self.has("TRIGGER", database, table)
+    }
+
+    /// Lists the kinds of which a database may have objects that the user does not see.
+    pub(crate) fn hidden_kinds(&self, database: &str) -> impl Iterator<Item = Guarded> {
+        // No database and no table has an empty name, so only a wider grant covers it.
+        GUARDED.into_iter().filter(move |own| {
+            let reads_all = self.has("SELECT", "", "") && self.has("SELECT", database, "");
+            !(own.is_shown_to_readers && reads_all
+                || own.privileges.iter().any(|privilege| self.has(privilege, database, "")))
+        })
+    }
+
+    fn has(&self, privilege: &str, database: &str, table: &str) -> bool {
         let folded = |name: &str| if self.folds_case { name.to_lowercase() } else { name.into() };
         let (mut is_global, mut is_revoked) = (false, false);
         for line in &self.lines {
-            let Some((verb, schema, name)) = trigger_privilege(line) else { continue };
+            let Some((verb, schema, name)) = parse(line, privilege) else { continue };
             let is_covered = match (&schema, name) {
                 (None, _) => true,
                 (Some(schema), None) => matches(&folded(schema), &folded(database)),
@@ -48,12 +99,12 @@ impl Grants {
     }
 }
 
-/// Parses a line of SHOW GRANTS that concerns the TRIGGER privilege. Returns its first word, its
+/// Parses a line of SHOW GRANTS that concerns a privilege. Returns its first word, its
 /// database and its table. `None` stands for `*`.
-fn trigger_privilege(line: &str) -> Option<(&str, Option<String>, Option<String>)> {
+fn parse<'a>(line: &'a str, privilege: &str) -> Option<(&'a str, Option<String>, Option<String>)> {
     let (verb, rest) = line.split_once(' ')?;
     let (privileges, object) = rest.split_once(" ON ")?;
-    if !privileges.split(", ").any(|name| matches!(name, "TRIGGER" | "ALL PRIVILEGES")) {
+    if !privileges.split(',').any(|name| [privilege, "ALL PRIVILEGES"].contains(&name.trim())) {
         return None;
     }
     let (schema, rest) = identifier(object)?;
@@ -96,6 +147,21 @@ fn matches(pattern: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_privilege_on_the_whole_database_shows_every_object() {
+        for (grant, expected) in [
+            ("ALL PRIVILEGES ON `a`.*", ""),
+            ("SELECT ON *.*", "triggers events"),
+            ("SELECT, TRIGGER ON `a`.*", "events routines"),
+            ("ALL PRIVILEGES ON `a`.`t`", "triggers events views routines"),
+            ("EXECUTE ON PROCEDURE `a`.`p`", "triggers events views routines"),
+        ] {
+            let grants = Grants::new(vec![format!("GRANT {grant} TO `u`@`%`")], false);
+            let hidden: Vec<_> = grants.hidden_kinds("a").map(|own| own.label).collect();
+            assert_eq!(hidden.join(" "), expected, "{grant}");
+        }
+    }
 
     #[test]
     fn the_privilege_is_found_at_each_level() {

@@ -235,8 +235,8 @@ impl Applier {
             }
             None => {
                 let token = mapping.is_some().then(|| Generation::mint().to_string());
-                let plain = creation(engine, collation, shape, token.as_deref());
-                let sql = self.follower.creation(&mut self.target, &settings, shape, plain).await?;
+                let token = token.as_deref();
+                let sql = self.follower.creation(&mut self.target, &settings, shape, token).await?;
                 Ddl { sql, creates: true }
             }
         };

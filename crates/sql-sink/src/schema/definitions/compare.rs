@@ -122,6 +122,10 @@ impl Survey {
 
     pub(super) fn is_equal(&self, source: &Item, target: &Item) -> bool {
         let class = source.class();
+        if class == Class::TriggerOrder {
+            let place = |name| target.fields.iter().position(|own| own == name);
+            return source.fields.iter().filter_map(place).is_sorted();
+        }
         let spelled = |item: &Item| {
             let mut tokens = tokens(&item.content, self.engine == Engine::MySql);
             if let Some(alias) = only_alias(&tokens).filter(|_| class == Class::View) {
@@ -153,7 +157,7 @@ impl Survey {
             let key = source.key();
             match unpaired.remove(moved.get(&key).unwrap_or(&key)) {
                 None => gaps.push(Gap::Missing(source)),
-                Some(target) if self.is_equal(source, target) => {}
+                Some(target) if self.is_equal(source, target) && !target.is_marker => {}
                 Some(target) => {
                     gaps.push(Gap::Changed { source: Box::new(Cow::Borrowed(source)), target });
                 }
@@ -173,7 +177,7 @@ impl Survey {
         let lone: BTreeSet<_> = lone.map(|gap| gap.item().key()).collect();
         gaps.retain(|gap| {
             matches!(gap, Gap::Changed { .. })
-                || gap.item().class() != Class::Name
+                || !matches!(gap.item().class(), Class::Name | Class::TriggerOrder)
                     && !gap.item().containers().iter().any(|key| lone.contains(key))
         });
         if self.source.is_mariadb != self.target.is_mariadb {

@@ -9,6 +9,7 @@ use super::item::{Class, Item};
 use super::repair::{Attempt, Moment, Planner};
 use super::{Extent, Survey};
 use crate::error::{Result, SinkError};
+use crate::evolve::Mapping;
 use crate::schema::runner::Runner;
 use crate::schema::{Omission, Reason, Stage, read_only};
 use crate::types::Engine;
@@ -38,9 +39,6 @@ impl Pass {
         survey.ledger.copies_all = copies_all && !survey.is_relocated();
         survey.select(inventory, |_, _| false);
         survey.read_target(&mut target).await?;
-        if survey.ledger.reader.is_empty() {
-            survey.ledger.reader.clone_from(&survey.source.user);
-        }
         survey.ledger.claim(&survey.source.items, &survey.target.items);
         runner.store().set_ledger(&survey.ledger).await?;
         Ok(Self { survey, target, repaired: BTreeSet::new(), failures: Vec::new() })
@@ -93,6 +91,10 @@ impl Pass {
         gaps.retain(|gap| planner.moment(gap) <= moment);
         gaps.sort_by_key(|gap| !matches!(gap, Gap::Surplus(_)));
         let mut rewritten = Vec::new();
+        let mut mappings = Vec::new();
+        if moment == Moment::Stopped && self.survey.engine == Engine::MySql {
+            mappings = runner.target.mappings(None).await?;
+        }
         self.failures.clear();
         for gap in &gaps {
             let item = gap.item();
@@ -101,6 +103,12 @@ impl Pass {
                 continue;
             }
             let plan = planner.plan(gap);
+            if let Gap::Changed { target, .. } = gap
+                && target.is_marker
+                && !plan.attempts.is_empty()
+            {
+                forget_marker(runner, target, &mut mappings).await?;
+            }
             let obstacle = plan.obstacle.map(|key| format!("the target's own {key} depends on it"));
             let mut failure = obstacle.map(|cause| omission(item, cause, String::new()));
             for attempt in plan.attempts {
@@ -137,6 +145,21 @@ impl Pass {
         }
         Ok(())
     }
+}
+
+/// Lets a resumed sink find a MySQL table by its name, before the table loses the sink's `comment`.
+/// It would otherwise look as if somebody had replaced it.
+async fn forget_marker(
+    runner: &mut Runner<'_>,
+    comment: &Item,
+    mappings: &mut [Mapping],
+) -> Result<()> {
+    let name = comment.relation.as_ref().map(|name| &name.table);
+    for mapping in mappings.iter_mut().filter(|own| Some(&own.table.table) == name) {
+        mapping.marker = None;
+        runner.target.store_mapping(mapping).await?;
+    }
+    Ok(())
 }
 
 /// Returns true if a server may print the item differently from the statement that created it.

@@ -16,6 +16,7 @@ pub(super) enum Class {
     Table,
     Column,
     ColumnOrder,
+    TriggerOrder,
     PrimaryKey,
     /// A column's `NOT NULL` or generation expression.
     ColumnRule,
@@ -44,6 +45,8 @@ pub(super) enum Class {
     Container,
     /// An object that Highwater never creates.
     Uncopied,
+    /// A choice of the server's administrator that changes no results, such as a tablespace.
+    Local,
     /// An operator, a cast or the like.
     Other,
 }
@@ -70,7 +73,9 @@ pub(super) struct Item {
     /// Whether the user may see that the object exists, but not its content.
     pub(super) is_unreadable: bool,
     pub(super) is_unlogged: bool,
-    /// The attributes of a composite type, or the `MODIFY` clause of a MySQL column.
+    /// Whether this comment is the sink's mark on a MySQL table. Its content is then empty.
+    pub(super) is_marker: bool,
+    /// The attributes of a composite type, the `MODIFY` clause of a MySQL column, or ordered triggers.
     pub(super) fields: Vec<String>,
     pub(super) creation: String,
     pub(super) removal: String,
@@ -109,7 +114,7 @@ impl Item {
     pub(super) fn containers(&self) -> Vec<String> {
         let own = self.key();
         let mut keys = Vec::new();
-        for start in [COMMENT, "state of "] {
+        for start in [COMMENT, "state of ", "version of "] {
             keys.extend(own.strip_prefix(start).map(str::to_owned));
         }
         if let Some(relation) = &self.relation {
@@ -157,7 +162,13 @@ impl Item {
             "view" | "materialized view" => Class::View,
             "function" | "procedure" | "package" | "package body" => Class::Routine,
             "schema" | "extension" => Class::Container,
-            "event" | "event trigger" | "user mapping" => Class::Uncopied,
+            "event" | "event trigger" | "user mapping" | "subscription" => Class::Uncopied,
+            "publication"
+            | "version of extension"
+            | "tablespace"
+            | "tablespace of index"
+            | "persistence" => Class::Local,
+            "order of triggers" => Class::TriggerOrder,
             _ if self.is_security_label => Class::Uncopied,
             _ if self.commented_kind.is_some() => Class::Detail,
             _ => Class::Other,

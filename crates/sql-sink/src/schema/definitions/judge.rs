@@ -28,6 +28,9 @@ impl Survey {
             let state = match gap {
                 _ if gap.item().is_unreadable => "cannot be read by the user",
                 Gap::Missing(_) => "is missing in the target",
+                Gap::Surplus(item) if self.source.hidden_kinds.contains(&item.kind.as_str()) => {
+                    "exists only in the target, or is hidden from the source's user"
+                }
                 Gap::Surplus(_) => "exists only in the target",
                 Gap::Changed { .. } => "differs from the source's",
             };
@@ -68,6 +71,7 @@ impl Survey {
     fn is_listed(&self, gap: &Gap<'_>) -> bool {
         let item = gap.item();
         match (gap, item.class()) {
+            (Gap::Changed { target, .. }, _) if target.is_marker => !item.content.is_empty(),
             (_, Class::Name) => self.ledger.copies_all && self.is_managed(item),
             (_, Class::Container) if self.is_relocated() => item.kind != "schema",
             (Gap::Surplus(_), Class::Column) => item.name != DELETED,
@@ -104,7 +108,7 @@ impl Survey {
     fn is_left_out(&self, gap: &Gap<'_>) -> bool {
         let item = gap.item();
         match (self.extent.level, gap, item.class()) {
-            (None | Some(Level::Full), ..) => false,
+            (None | Some(Level::Full), ..) | (.., Class::Local) => false,
             (Some(Level::None), Gap::Missing(_), _) => true,
             (_, Gap::Missing(_), Class::Column | Class::ColumnRule | Class::Unique) => false,
             (_, Gap::Missing(_), Class::Index) => false,
@@ -131,7 +135,9 @@ impl Survey {
     fn is_essential(&self, gap: &Gap<'_>) -> bool {
         let item = gap.item();
         match (gap, item.class()) {
-            (_, Class::Index | Class::Detail | Class::Name) => false,
+            // A crash would empty the table.
+            (Gap::Surplus(_), Class::Local) => item.kind == "persistence",
+            (_, Class::Index | Class::Detail | Class::Name | Class::Local) => false,
             (_, Class::Partitioning) => self.is_managed(item),
             // An INSERT without a list of columns would fill the wrong ones.
             (_, Class::ColumnOrder) => {
@@ -150,6 +156,7 @@ impl Survey {
     /// Returns the statements with which the operator can remove the difference.
     fn remedy(&self, gap: &Gap<'_>) -> Vec<String> {
         let statements = match gap {
+            Gap::Surplus(target) if self.source.hidden_kinds.contains(&&*target.kind) => Vec::new(),
             Gap::Surplus(target) => vec![target.removal.clone()],
             // A MySQL trigger would act on the sink's writes, and needs its own sql_mode.
             _ if self.is_relocated() || gap.item().sql_mode.is_some() => Vec::new(),

@@ -21,8 +21,6 @@ pub(in crate::schema) struct Ledger {
     spellings: BTreeMap<String, String>,
     /// Whether the pipeline copies every kind of object.
     pub(in crate::schema) copies_all: bool,
-    /// The MySQL user who first read the source. Another one may not see the same routines.
-    pub(super) reader: String,
 }
 
 fn digest(source: &Item, target: &Item) -> String {
@@ -40,6 +38,14 @@ impl Ledger {
         self.owned.contains(id)
     }
 
+    pub(in crate::schema) fn has_ids(&self) -> bool {
+        !self.owned.is_empty()
+    }
+
+    pub(in crate::schema) fn add_id(&mut self, id: String) {
+        self.owned.insert(id);
+    }
+
     /// Replaces the claims with the ids of those items that exist.
     pub(super) fn settle(&mut self, target: &[Item]) {
         self.owned = target.iter().filter(|item| self.owns(item)).map(Item::id).collect();
@@ -53,8 +59,11 @@ impl Ledger {
         let foreign: BTreeSet<_> =
             target.iter().filter(|item| !self.owns(item)).map(Item::key).collect();
         let is_recorded = |item: &&Item| {
-            use Class::{Column, ColumnRule, Name, Table, Uncopied};
-            !matches!(item.class(), Table | Column | ColumnRule | Name | Uncopied)
+            use Class::{Column, ColumnRule, Local, Name, Table, TriggerOrder, Uncopied};
+            !matches!(
+                item.class(),
+                Table | Column | ColumnRule | Name | Uncopied | Local | TriggerOrder
+            )
         };
         let keys = source.iter().filter(is_recorded).map(Item::key);
         self.claims = keys.filter(|key| !foreign.contains(key)).collect();

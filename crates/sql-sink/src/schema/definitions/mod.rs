@@ -42,8 +42,8 @@ struct Inventory {
     items: Vec<Item>,
     /// The addresses of the PostgreSQL objects that depend on the object at each address.
     dependents: BTreeMap<String, Vec<String>>,
-    /// The MySQL user who has read the items.
-    user: String,
+    /// The kinds of which MySQL may hide objects from the user.
+    hidden_kinds: Vec<&'static str>,
     is_mariadb: bool,
 }
 

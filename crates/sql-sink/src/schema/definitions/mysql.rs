@@ -12,6 +12,7 @@ use crate::schema::model::{Catalog, Column, Other, Table};
 use crate::schema::reader::Reader;
 use crate::schema::text::{identifier, moved_definition, words};
 use crate::sql::{Dialect as _, MARKER};
+use crate::target::Grants;
 use crate::types::Engine;
 
 const ENGINE: Engine = Engine::MySql;
@@ -54,8 +55,25 @@ pub(super) async fn read(
     }
     let others = reader.others().await?;
     items.extend(others.into_iter().map(|it| other(it, &catalog.default_schema, destination)));
-    let user = reader.rows("SELECT CURRENT_USER()").await?.concat().concat();
-    Ok(Inventory { items, user, is_mariadb: catalog.is_mariadb, ..Inventory::default() })
+    items.extend(trigger_orders(reader).await?);
+    let grants = Grants::new(reader.rows("SHOW GRANTS").await?.concat(), ignores_case);
+    let hidden = grants.hidden_kinds(&catalog.default_schema);
+    let hidden_kinds = hidden.flat_map(|own| own.kinds).copied().collect();
+    Ok(Inventory { items, hidden_kinds, is_mariadb: catalog.is_mariadb, ..Inventory::default() })
+}
+
+/// Returns an item for the triggers of each table and event. Their definitions do not show their order.
+async fn trigger_orders(reader: &mut Reader<'_>) -> Result<Vec<Item>> {
+    let sql = "SELECT DATABASE(), event_object_table, CONCAT(action_timing, ' ', event_manipulation), trigger_name
+        FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY action_order";
+    let mut items = BTreeMap::new();
+    let rows = reader.rows(sql).await?.into_iter().flat_map(<[String; 4]>::try_from);
+    for [schema, table, event, trigger] in rows {
+        let name = &TableName { schema: Some(schema), table };
+        let item = Parts { name, copy: name }.item("order of triggers", &event, "");
+        items.entry(item.key()).or_insert(item).fields.push(trigger);
+    }
+    Ok(items.into_values().collect())
 }
 
 /// Builds the items of one table.
@@ -98,7 +116,7 @@ impl Parts<'_> {
             self.set_by(&format!("COLLATE {collation}"), self.item("option", "collate", collation)),
             self.set_by(
                 &format!("COMMENT {}", ENGINE.literal(shown)),
-                self.item("comment on table", "", shown),
+                Item { is_marker: shown != comment, ..self.item("comment on table", "", shown) },
             ),
         ];
         for option in words(options) {

@@ -186,6 +186,25 @@ WITH spaces AS (
             'alteration', format('ALTER EXTENSION %I SET SCHEMA %s', extname, extnamespace::regnamespace))
     FROM pg_extension WHERE extname <> 'plpgsql'
     UNION ALL
+    SELECT 'version of extension', extname, NULL, tableoid, oid, 0, NULL, extversion, '{}' FROM pg_extension
+    UNION ALL
+    SELECT 'publication', pubname, NULL, tableoid, oid, 0, NULL,
+        ROW(puballtables, pubinsert, pubupdate, pubdelete, pubtruncate, pubviaroot, ARRAY(
+            -- The dependencies show the tables, columns and schemas in every release.
+            SELECT identity COLLATE "C" FROM pg_depend link JOIN pg_depend d USING (classid, objid),
+                pg_identify_object(d.refclassid, d.refobjid, d.refobjsubid)
+            WHERE (link.refclassid, link.refobjid) = (p.tableoid, p.oid)
+            UNION SELECT prrelid::regclass || pg_get_expr(prqual, prrelid)
+            FROM pg_publication_rel WHERE prpubid = p.oid AND prqual IS NOT NULL
+            ORDER BY 1))::text, '{}'
+    -- Before PostgreSQL 15, pg_publication_rel has no row filter, so that name means this column.
+    FROM pg_publication p, (SELECT NULL::pg_node_tree) absent(prqual)
+    WHERE pubname !~ '^highwater_' AND coalesce(obj_description(oid, 'pg_publication'), '') !~ '^Created by Highwater'
+    UNION ALL
+    -- The connection string is not compared, because it has a password.
+    SELECT 'subscription', subname, NULL, 'pg_subscription'::regclass::oid, subdbid, 0, NULL, subpublications::text, '{}'
+    FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()
+    UNION ALL
     SELECT type, identity, NULL, catalog, oid, 0,
         CASE WHEN type <> 'user mapping' THEN upper(replace(type, '-', ' ')) || ' ' || identity END, content, '{}'
     FROM rare, pg_identify_object(catalog, oid, 0) WHERE oid >= 16384 AND (catalog, oid) NOT IN (TABLE implicit)
@@ -199,6 +218,8 @@ WITH spaces AS (
         ('row type', nullif(reloftype, 0)::regtype::text, 'OF ', 'NOT OF'),
         ('table access method', (SELECT quote_ident(amname) FROM pg_am WHERE oid = relam AND amname <> 'heap'),
             NULL, NULL),
+        ('tablespace', (SELECT quote_ident(spcname) FROM pg_tablespace WHERE oid = reltablespace), NULL, NULL),
+        ('persistence', CASE relpersistence WHEN 'u' THEN '' END, NULL, 'SET LOGGED'),
         ('row security', CASE WHEN relrowsecurity THEN '' END,
             'ENABLE ROW LEVEL SECURITY', 'DISABLE ROW LEVEL SECURITY'),
         ('forced row security', CASE WHEN relforcerowsecurity THEN '' END,
@@ -215,6 +236,9 @@ WITH spaces AS (
     FROM relations r, pg_options_to_table(reloptions
         || ARRAY(SELECT 'toast.' || unnest(t.reloptions) FROM pg_class t WHERE t.oid = r.reltoastrelid))
     WHERE root IS NOT NULL
+    UNION ALL
+    SELECT 'tablespace of index', relname, indrelid, i.tableoid, i.oid, 0, NULL, spcname, NULL, NULL, NULL
+    FROM pg_index JOIN pg_class i ON i.oid = indexrelid JOIN pg_tablespace s ON s.oid = reltablespace
     UNION ALL
     SELECT 'parent', inhparent::regclass::text, oid, catalog, oid, 0, NULL, '', alter_only,
         'INHERIT ' || inhparent::regclass, 'NO INHERIT ' || inhparent::regclass

@@ -59,7 +59,11 @@ impl<'a> Planner<'a> {
         for item in &survey.target.items {
             let Some(address) = item.address.as_deref() else { continue };
             match item.class() {
-                Class::Detail | Class::Name | Class::Switch | Class::Partitioning => {}
+                Class::Detail
+                | Class::Name
+                | Class::Switch
+                | Class::Partitioning
+                | Class::Local => {}
                 // A property can share the address of its object.
                 Class::Property | Class::ColumnRule | Class::Uncopied => {
                     objects.entry(address).or_insert(item);
@@ -133,9 +137,9 @@ impl<'a> Planner<'a> {
     }
 
     fn remove(&self, target: &Item, plan: &mut Plan) {
-        let Survey { engine, source, ledger, .. } = self.survey;
+        let Survey { engine, source, .. } = self.survey;
         // A routine that the user may not see looks like one that the source has dropped.
-        let may_be_hidden = target.relation.is_none() && source.user != ledger.reader;
+        let may_be_hidden = source.hidden_kinds.contains(&target.kind.as_str());
         if !self.may_change(target) || may_be_hidden {
             return;
         }

@@ -1,0 +1,130 @@
+//! Removes the labels that the source has renamed or dropped from a PostgreSQL target's enum types.
+//!
+//! PostgreSQL cannot drop a label, and a rename would be a guess that changes rows. So the type is
+//! replaced, which succeeds only once the sink has rewritten every row that had the label.
+
+use super::changes::Change;
+use super::model::{Catalog, Column, Prerequisite, Reason, Table};
+use super::runner::Runner;
+use crate::error::Result;
+use crate::record::TableName;
+use crate::sql::{Dialect as _, literal};
+use crate::types::Engine;
+
+const ENGINE: Engine = Engine::Postgres;
+
+/// The name of the outdated type during its replacement.
+const OUTDATED: &str = "highwater_outdated_type";
+
+/// Replaces the `needed` types that have further labels in the target, or reports them as rejected.
+/// `tables` are the copies that Highwater has created.
+pub(super) async fn remove_surplus(
+    runner: &mut Runner<'_>,
+    target: &Catalog,
+    needed: &[&Prerequisite],
+    tables: &[&Table],
+) -> Result<()> {
+    for actual in target.prerequisites.iter().filter(|own| !own.labels.is_empty()) {
+        let is_wanted = |own: &&&Prerequisite| own.is_same(actual) && !own.labels.is_empty();
+        let Some(wanted) = needed.iter().find(is_wanted) else { continue };
+        let surplus = actual.labels.iter().filter(|label| !wanted.labels.contains(label));
+        let surplus: Vec<_> = surplus.map(|label| literal(label)).collect();
+        if surplus.is_empty() {
+            continue;
+        }
+        let name = actual.references.concat();
+        let cause = if !is_replaceable(runner, actual, tables).await? {
+            "Highwater did not create the type, or other objects than its tables use it".to_owned()
+        } else if is_stored(runner, &name, &surplus, tables).await? {
+            "rows of the target still have such a label".to_owned()
+        } else {
+            runner.store().claim(vec![format!("type {name}")]).await?;
+            let sql = replacement(actual, wanted, tables);
+            let Some(error) = runner.attempt(&sql, None).await? else { continue };
+            error.what.clone()
+        };
+        let what = format!("the removal of {}, which the source no longer has", surplus.join(", "));
+        runner.rejected.push(Change::new("type", &name, what).omitted(Reason::Rejected(cause)));
+    }
+    Ok(())
+}
+
+fn in_schema_of(own: &Prerequisite, name: &str) -> String {
+    ENGINE.qualified(&TableName { schema: Some(own.schema.clone()), table: name.to_owned() })
+}
+
+/// Returns true if Highwater has created a type, and only the columns of `tables` use it. Any other
+/// user would make the replacement fail after it has rewritten the tables.
+async fn is_replaceable(
+    runner: &mut Runner<'_>,
+    own: &Prerequisite,
+    tables: &[&Table],
+) -> Result<bool> {
+    let name = own.references.concat();
+    let oid = |table: &&Table| format!("to_regclass({})", literal(&ENGINE.qualified(&table.name)));
+    let sql = format!(
+        "SELECT concat(tableoid, ':', oid) FROM pg_type t WHERE oid = to_regtype({}) AND NOT EXISTS (
+             SELECT FROM pg_depend WHERE refclassid = t.tableoid AND refobjid IN (t.oid, typarray) AND deptype = 'n'
+             AND classid <> 'pg_attrdef'::regclass
+             AND coalesce(pg_partition_root(objid)::oid, objid) <> ALL (ARRAY[{}]::oid[]))",
+        literal(&name),
+        tables.iter().map(oid).collect::<Vec<_>>().join(", ")
+    );
+    let Some(address) = runner.target.query(&sql).await?.concat().pop() else { return Ok(false) };
+    let ledger = runner.store().ledger().await?;
+    let is_claimed = |name: &str| ledger.claims.contains(&format!("type {name}"));
+    Ok(ledger.has_id(&format!("type {address} {name}"))
+        || is_claimed(&name)
+        || is_claimed(&in_schema_of(own, &own.name)))
+}
+
+fn columns_of<'a>(table: &'a Table, type_name: &str) -> impl Iterator<Item = &'a Column> {
+    table.columns.iter().filter(move |column| column.declared.trim_end_matches("[]") == type_name)
+}
+
+/// Returns true if a row has one of the `labels`. Unlike a failing replacement, this blocks no reader.
+async fn is_stored(
+    runner: &mut Runner<'_>,
+    type_name: &str,
+    labels: &[String],
+    tables: &[&Table],
+) -> Result<bool> {
+    for table in tables {
+        for column in Vec::from_iter(columns_of(table, type_name)) {
+            let sql = format!(
+                "SELECT 1 FROM {} WHERE ARRAY[{}]::text[] && ARRAY[{}] LIMIT 1",
+                ENGINE.qualified(&table.name),
+                ENGINE.quoted(&column.name),
+                labels.join(", ")
+            );
+            if !runner.target.query(&sql).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn replacement(actual: &Prerequisite, wanted: &Prerequisite, tables: &[&Table]) -> String {
+    let name = actual.references.concat();
+    let mut statements =
+        vec![format!("ALTER TYPE {name} RENAME TO {OUTDATED}"), wanted.sql.clone()];
+    for table in tables {
+        let mut clauses = Vec::new();
+        for column in columns_of(table, &name) {
+            let (quoted, declared) = (ENGINE.quoted(&column.name), &column.declared);
+            clauses.push(format!("ALTER {quoted} DROP DEFAULT"));
+            clauses
+                .push(format!("ALTER {quoted} TYPE {declared} USING {quoted}::text::{declared}"));
+            if !column.default.is_empty() {
+                clauses.push(format!("ALTER {quoted} SET DEFAULT {}", column.default));
+            }
+        }
+        if !clauses.is_empty() {
+            let table = ENGINE.qualified(&table.name);
+            statements.push(format!("ALTER TABLE {table} {}", clauses.join(", ")));
+        }
+    }
+    statements.push(format!("DROP TYPE {}", in_schema_of(actual, OUTDATED)));
+    statements.join("; ")
+}
