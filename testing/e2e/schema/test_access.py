@@ -1,17 +1,17 @@
 """Checks the owners, privileges, settings and unlogged tables that a target has after `highwater cutover`."""
 
-# suite: part=cutover only=random_grants,missing_role,under_the_masks
+# suite: part=cutover only=random_grants,missing_role,freezes_postgres,under_the_masks
 # suite: part=cutover-access full
 # suite: part=cutover-access-18 only=random_grants postgres=18 full repeat
-# suite: part=cutover-mysql-8.4 only=mysql_accounts mysql=8.4 full repeat
+# suite: part=cutover-mysql-8.4 only=mysql mysql=8.4 full repeat
 
 import os
 import random
 import re
 import subprocess
 
-from testing.e2e.verify.engines import PASSWORD, Schema, mysql_server, postgres_server
-from testing.e2e.verify.test_cutover import CutoverTest, statements
+from testing.e2e.verify.engines import PASSWORD, TIMEOUT, Schema, mysql_server, postgres_server
+from testing.e2e.verify.test_cutover import GATE, CutoverTest, statements
 from testing.support.waiting import wait_until
 
 FULL = "--until-caught-up --schema full"
@@ -143,6 +143,8 @@ class Access(CutoverTest):
         source.run("GRANT SELECT ON orders TO PUBLIC")
         self.replicate(source, target)
         target.run("GRANT DELETE ON other TO PUBLIC")
+        note = "access: privileges on table public.other differ: only the target grants DELETE TO PUBLIC"
+        self.assertIn(note, self.notes(source, target))
         target.run(statements(self.command("cutover", source, target, "", 3)))
         self.command("cutover", source, target, "--strict", 3)
         self.assertIn("only the source grants SELECT TO PUBLIC", self.cut_over(source, target, ""))
@@ -169,19 +171,82 @@ class Access(CutoverTest):
         expected = source.run(query.format(old)).replace(source.name, target.name)
         self.assertCountEqual(target.run(query.format(new)).splitlines(), expected.splitlines())
 
+    def freeze(self, engine: str) -> tuple[Schema, str, str]:
+        """Cuts over after two users have lost their writes: the first for the pause, the second for good."""
+        source, target = self.pair(engine, engine)
+        app, retired = f"{source.name}_app", f"{source.name}_retired"
+        source.run(f"CREATE USER {app}; CREATE USER {retired}; GRANT INSERT, UPDATE (n) ON orders TO {app}, {retired}")
+        self.replicate(source, target, FULL)
+        source.run(f"REVOKE INSERT, UPDATE (n) ON orders FROM {app}, {retired}")
+        # A later run must not take the freeze for the normal state.
+        self.replicate(source, target)
+        printed = self.command("cutover", source, target, "", 3)
+        self.assertEqual(self.sink_state(source), "RUNNING")
+        flags = re.findall(f"--accept '(?:freeze of {app}|revocation from {retired}).*?'", printed)
+        self.command("cutover", source, target, " ".join(["--strict", *flags]))
+        findings = self.server.rest("GET", "/highwater/v1/doctor")["findings"]
+        [remedy] = [it["do"] for it in findings if it["subject"] == f"connector {source.name}-sink"]
+        self.assertIn("--finish", remedy)
+        self.command("cutover", source, target, "--finish")
+        return target, app, retired
+
+    def test_a_revoke_that_freezes_postgres_is_not_copied(self) -> None:
+        target, app, retired = self.freeze("postgres")
+        target.run(f"SET ROLE {app}; INSERT INTO orders VALUES (3); UPDATE orders SET n = 1")
+        self.assertRaisesRegex(RuntimeError, "denied", target.run, f"SET ROLE {retired}; UPDATE orders SET n = 2")
+
+    def test_a_revoke_that_freezes_mysql_is_not_copied(self) -> None:
+        mysql_server().run("GRANT GRANT OPTION ON *.* TO admin")
+        target, app, retired = self.freeze("mysql")
+        self.assertIn(f"INSERT, UPDATE (`n`) ON `{target.name}`", target.run(f"SHOW GRANTS FOR {app}"))
+        self.assertNotIn("orders", target.run(f"SHOW GRANTS FOR {retired}"))
+
+    def test_a_mysql_account_needs_its_default_role(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        old, new, role = (f"{source.name}_{name}" for name in ("old", "new", "role"))
+        word = "FOR" if "MariaDB" in source.run("SELECT VERSION()") else "TO"
+        source.run(f"""GRANT GRANT OPTION ON *.* TO admin; CREATE USER {old}, {new}; CREATE ROLE {role};
+            GRANT SELECT ON orders TO {role}; GRANT {role} TO {old}, {new}; SET DEFAULT ROLE {role} {word} {old}""")
+        self.replicate(source, target, f"{FULL} --map-role {old}={new}")
+        # On one server, the replaced account is a member in the target too.
+        consent = f"--accept 'role {old}@%'"
+        printed = self.command("cutover", source, target, consent, 3)
+        self.assertIn(f"role {new}@% has the default role", printed)
+        target.run(statements(printed))
+        self.cut_over(source, target, consent)
+
+    def test_an_unlogged_table_is_watched_for_renames_and_late_writes(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        source.run("CREATE UNLOGGED TABLE hidden (id int)")
+        self.replicate(source, target, "--until-caught-up --exclude-tables hidden")
+        source.run("ALTER TABLE hidden RENAME TO cache")
+        [name] = re.findall("--accept '(.*?)'", self.command("cutover", source, target, "--check", 3))
+        target.run(GATE)
+        with self.held(source, target, "verified", "--accept", name) as child:
+            source.run("INSERT INTO cache VALUES (1)")
+            target.run("DELETE FROM gate")
+            self.assertIn("public.cache changed in the source", child.communicate(timeout=TIMEOUT)[0])
+        self.replicate(source, target)
+        self.cut_over(source, target, f"--accept '{name}'")
+        self.assertEqual(target.run("TABLE cache"), "1")
+
     def test_unlogged_tables_are_copied_under_the_masks(self) -> None:
         source, target = self.pair("postgres", "postgres")
         source.run("""CREATE TABLE twin (id int PRIMARY KEY, pin text, mail text, name text, note text);
             CREATE UNLOGGED TABLE cache (LIKE twin INCLUDING ALL); CREATE UNLOGGED TABLE skipped (id int);
             INSERT INTO twin VALUES (1, 'PIN', 'a@b', 'Ann', 'long'), (2, NULL, NULL, NULL, '');
             INSERT INTO cache TABLE twin""")
-        rules = ["exclude.list=.*twin.pin,.*cache.pin", "mask.with.3.chars=.*mail", "truncate.to.2.chars=.*note"]
+        rules = ["exclude.list=.*pin", "mask.with.3.chars=.*mail", "truncate.to.2.chars=.*note"]
         flags = " ".join(f"--set 'column.{rule}'" for rule in [*rules, "mask.hash.SHA-256.with.salt.pepper=.*name"])
         self.replicate(source, target, f"--until-caught-up --tables twin,cache {flags}")
         source.run("ALTER TABLE cache RENAME pin TO code")
-        self.assertIn("may have been renamed", self.command("cutover", source, target, "", 3))
+        self.assertIn("--accept 'values of public.cache (code)'", self.command("cutover", source, target, "", 3))
+        self.assertEqual(target.run("SELECT to_regclass('cache')"), "")
         source.run("ALTER TABLE cache RENAME code TO pin")
-        self.assertRegex(self.cut_over(source, target, ""), "copied without a mask: id(?!,)")
+        self.command("cutover", source, target)
+        source.run("UPDATE cache SET note = 'late'")
+        [consent] = re.findall("--accept '.*?'", self.command("cutover", source, target, "--finish", 3))
+        self.command("cutover", source, target, f"--finish {consent}")
         expected = target.run("SELECT id, mail, name, note FROM twin ORDER BY id")
         self.assertEqual(target.run("TABLE cache ORDER BY id; SELECT to_regclass('skipped')"), expected)
 
@@ -198,5 +263,5 @@ class Access(CutoverTest):
             target.run(f"CREATE {'UNLOGGED' * (engine == 'postgres')} TABLE late (id int); INSERT INTO late VALUES (2)")
             [consent] = re.findall("--accept 'rows of .*?'", self.command("cutover", source, target, "", 3))
             self.assertEqual(target.run("SELECT id FROM late"), "2")
-            self.assertIn("neither copied nor detected", self.cut_over(source, target, consent))
+            self.cut_over(source, target, consent)
             self.assertEqual(target.run("SELECT count(*) FROM cache WHERE hot"), "1200")

@@ -71,6 +71,9 @@ pub struct Marker {
     pub offset: u64,
     /// A hash of the source's large objects, if they were copied.
     pub large_objects: Option<String>,
+    /// A hash of the row versions in each unlogged table of the source, from before its copy.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unlogged_tables: BTreeMap<String, String>,
     /// Whether the cut-over has ever been complete. The target's definitions are then left alone.
     #[serde(default)]
     pub was_done: bool,
@@ -97,6 +100,7 @@ impl Marker {
             trail: pipeline.trail(),
             offset,
             large_objects: None,
+            unlogged_tables: BTreeMap::new(),
             was_done: false,
             until: 0,
             source_objects: BTreeMap::new(),
@@ -145,6 +149,11 @@ impl<'a> CutoverLog<'a> {
     /// Sets the names of the accepted differences, and whether minor ones need to be accepted too.
     pub fn tolerate(&self, accepted: Vec<String>, is_strict: bool) {
         self.tolerance.replace(Tolerance { accepted, is_strict });
+    }
+
+    /// Returns true if the operator has accepted the difference of this name.
+    pub fn accepts(&self, name: &str) -> bool {
+        !self.refuses(&Difference::new(name, "", Impact::Essential))
     }
 
     /// Returns true if the difference prevents the cut-over.
@@ -275,6 +284,11 @@ pub trait CutoverTarget {
 
     /// Returns a hash of the source's large objects.
     async fn large_objects(&mut self) -> Result<String, CommandError>;
+
+    /// Lists the marker's unlogged tables that have been written since their copy began.
+    async fn written_unlogged(&mut self, _marker: &Marker) -> Result<Vec<String>, CommandError> {
+        Ok(Vec::new())
+    }
 
     /// Warns of definitions that the source may hide from its user.
     async fn warn_of_hidden_definitions(&mut self, pipeline: &Pipeline)

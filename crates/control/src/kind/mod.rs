@@ -94,6 +94,11 @@ pub trait TargetKind: Send + Sync {
         Ok(false)
     }
 
+    /// Returns true if a cut-over has stopped a sink permanently. By default there are no cut-overs.
+    async fn is_cut_over(&self, _sink: &str, _resolved: &Settings) -> Result<bool, CommandError> {
+        Ok(false)
+    }
+
     /// Stores the record of a pipeline's exclusions and masks in a sink's target, for
     /// [`Target::earlier_rules`]. Returns false if the sink has not prepared its target yet, or if
     /// its checkpoint is from another trail than the one with the topic id `trail_id`. The default

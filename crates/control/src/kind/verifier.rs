@@ -139,6 +139,10 @@ pub struct Comparison {
     pub notes: Vec<Note>,
     /// The definitions that differ.
     pub definitions: Vec<Difference>,
+    /// The owners, privileges and settings that differ.
+    pub access: Vec<Difference>,
+    /// Further facts about definitions and access, such as those that were not compared.
+    pub remarks: Vec<String>,
     /// The tables, columns and values that could not be compared, each with the reason.
     pub unchecked: Vec<String>,
     /// Whether applications may write to the target.

@@ -249,6 +249,7 @@ impl Server {
             log: checked_log(settings, embedded.as_ref(), &bootstrap),
             worker: worker.clone(),
             streams: streams.clone(),
+            kinds: registry.kinds.clone(),
             listeners,
         };
         let backups = embedded.as_ref().map(|embedded| embedded.backups(settings));

@@ -73,18 +73,49 @@ async fn first_change(
     ))
 }
 
+/// Returns the name under which the operator accepts the loss of writes to an unlogged table.
+fn late_writes(table: &str) -> String {
+    printable(format!("late writes to {table}").as_bytes())
+}
+
+/// The trail lacks such changes, so `--apply-changes` is no remedy.
+fn unlogged_changed_later(tables: &[String]) -> CommandError {
+    let what = format!(
+        "unlogged tables have changed in the source since the cut-over, and the target lacks those changes: {}",
+        tables.join(", ")
+    );
+    let flag = |table: &String| format!(" --accept {}", shell_word(&late_writes(table)));
+    CommandError::new(Exit::Refused, CHANGED, printable(what.as_bytes()))
+        .kept("the pipeline, whose sink stays stopped")
+        .remedy(format!(
+            "find the application that still uses the source, copy the rows that you need by hand, and add{}",
+            tables.iter().map(flag).collect::<String>()
+        ))
+}
+
 impl Run<'_> {
-    /// Fails if the source database has changed, that is, if the trail topic has a record at or
-    /// after `offset`.
+    /// Fails if the source database has changed since the marker's offset.
     pub(super) async fn refuse_changes(
         &mut self,
         pipeline: &Pipeline,
-        offset: u64,
+        marker: &Marker,
     ) -> Result<(), CommandError> {
-        match first_change(self.api, pipeline, offset).await? {
-            Some(subject) => Err(self.still_written(pipeline, &subject).await),
-            None => Ok(()),
+        if let Some(subject) = first_change(self.api, pipeline, marker.offset).await? {
+            return Err(self.still_written(pipeline, &subject).await);
         }
+        let tables = self.written_unlogged(marker).await?;
+        match tables.first() {
+            None => Ok(()),
+            Some(_) if marker.is_final() => Err(unlogged_changed_later(&tables)),
+            Some(table) => Err(self.still_written(pipeline, &format!("table {table}")).await),
+        }
+    }
+
+    /// Lists the unlogged tables with writes that the target lacks and the operator has not accepted.
+    async fn written_unlogged(&mut self, marker: &Marker) -> Result<Vec<String>, CommandError> {
+        let mut tables = self.databases.written_unlogged(marker).await?;
+        tables.retain(|table| !self.log.accepts(&late_writes(table)));
+        Ok(tables)
     }
 
     /// Returns the error that reports that the source database was written to during the cut-over.
@@ -103,7 +134,7 @@ impl Run<'_> {
         ))
     }
 
-    /// Fails if a captured table or a large object has changed in the source since the cut-over.
+    /// Fails if a copied table or a large object has changed in the source since the cut-over.
     pub(super) async fn refuse_later_changes(
         &mut self,
         pipeline: &Pipeline,
@@ -115,7 +146,8 @@ impl Run<'_> {
         {
             return Err(self.changed_later(pipeline, marker, "a large object"));
         }
-        Ok(())
+        let tables = self.written_unlogged(marker).await?;
+        if tables.is_empty() { Ok(()) } else { Err(unlogged_changed_later(&tables)) }
     }
 
     /// Fails if a captured table has changed in the source since the cut-over.

@@ -263,7 +263,7 @@ impl Run<'_> {
         let mut marker = Marker::new(pipeline, self.source.part("dbname"), offset);
         if let Err(error) = self.run_steps(pipeline, &mut marker).await {
             // A change of the source explains most failures of a step, so it is reported instead.
-            let changed = self.refuse_changes(pipeline, offset).await.err();
+            let changed = self.refuse_changes(pipeline, &marker).await.err();
             let error = changed.filter(|own| own.code == changes::CHANGED).unwrap_or(error);
             return Err(error.kept(STILL_REPLICATING));
         }
@@ -300,7 +300,7 @@ impl Run<'_> {
         let sink = &pipeline.sink.name;
         if marker.phase == Phase::Verified {
             self.stop_sink(pipeline).await?;
-            match self.refuse_changes(pipeline, marker.offset).await {
+            match self.refuse_changes(pipeline, &marker).await {
                 Err(error) if error.code == changes::CHANGED => {
                     self.resume_sink(pipeline).await?;
                     self.databases.remove_marker(sink).await?;

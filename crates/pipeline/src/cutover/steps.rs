@@ -23,7 +23,7 @@ impl Run<'_> {
         pipeline: &Pipeline,
         marker: &mut Marker,
     ) -> Result<(), CommandError> {
-        self.refuse_changes(pipeline, marker.offset).await?;
+        self.refuse_changes(pipeline, marker).await?;
         let is_live = marker.is_final();
         // The source's definitions could replace those of a live target.
         let mut rejected = if is_live {
@@ -37,7 +37,7 @@ impl Run<'_> {
             options.changes = self.unrehearsed(pipeline, marker.offset, &all).await?;
         }
         self.databases.complete(pipeline, &all, &mut options, marker).await?;
-        self.refuse_changes(pipeline, marker.offset).await?;
+        self.refuse_changes(pipeline, marker).await?;
         self.verify(pipeline, &all, &options, marker.large_objects.is_some() && !is_live).await?;
         self.databases.warn_of_hidden_definitions(pipeline).await?;
         // An object of another kind may depend on one that is created after the sink has stopped.

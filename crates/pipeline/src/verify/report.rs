@@ -41,7 +41,10 @@ pub(crate) fn text(comparison: &Comparison, has_notes: bool) -> String {
 /// Lists the kind and the text of each difference that the rows do not show.
 fn notes(comparison: &Comparison) -> impl Iterator<Item = (&'static str, String)> {
     let definitions = comparison.definitions.iter().map(|own| ("definition", own.text()));
-    comparison.notes.iter().map(|note| (note.kind.name(), note.what.clone())).chain(definitions)
+    let access = comparison.access.iter().map(|own| ("access", own.text()));
+    let remarks = comparison.remarks.iter().map(|text| ("remark", text.clone()));
+    let notes = comparison.notes.iter().map(|note| (note.kind.name(), note.what.clone()));
+    notes.chain(definitions).chain(access).chain(remarks)
 }
 
 fn table_row(report: &TableReport) -> Vec<String> {

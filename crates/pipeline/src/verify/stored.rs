@@ -311,6 +311,8 @@ impl StoredPipeline {
             whole.reports.extend(part.reports);
             whole.notes.extend(part.notes);
             whole.definitions.extend(part.definitions);
+            whole.access.extend(part.access);
+            whole.remarks.extend(part.remarks);
             whole.is_cut_over |= part.is_cut_over;
             listed.extend(all);
         }

@@ -5,13 +5,47 @@ use highwater_control::connector::Connector;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Comparison, Difference, Impact};
 use highwater_database::Address;
-use highwater_verify::{CopyOptions, NoteKind, Scope};
+use highwater_verify::{CopyOptions, Database, Engine, NoteKind, Scope};
 
 use super::schema::{LEVEL, failed};
 use crate::privileges::ROLE_MAP;
 use crate::record::TableName;
 use crate::schema::definitions::{Extent, Writer, differences};
 use crate::settings::Level;
+use crate::target::Grants;
+
+/// Returns a sentence for each group of MySQL's definitions that a comparison or a full copy misses.
+pub(super) async fn unseen(
+    source: &mut Database,
+    target: &mut Database,
+    sink: Option<&Connector>,
+) -> Result<Vec<String>, CommandError> {
+    let mut sentences = Vec::new();
+    if source.engine != Engine::MySql {
+        return Ok(sentences);
+    }
+    let flavour = "SELECT VERSION() LIKE '%MariaDB%'";
+    let is_one_engine = target.engine == Engine::MySql;
+    if is_one_engine && source.value(flavour).await? != target.value(flavour).await? {
+        sentences.push(
+            "between MySQL and MariaDB, check constraints, generation expressions, collations, column clauses, \
+             partitioning clauses and table options are not compared"
+                .to_owned(),
+        );
+    }
+    if is_one_engine || sink.is_some_and(|sink| sink.setting(LEVEL) == "full") {
+        let grants = Grants::new(source.rows("SHOW GRANTS").await?.concat(), false);
+        let database = source.engine.quoted(&source.name);
+        sentences.extend(grants.hidden_kinds(&source.name).map(|hidden| {
+            format!(
+                "the target may lack {} that the source has, because the source's user does not have the {} \
+                 privilege on {database}",
+                hidden.label, hidden.privileges[0]
+            )
+        }));
+    }
+    Ok(sentences)
+}
 
 /// Removes the notes on PostgreSQL's indexes in favour of [`compare`], which also recognizes a
 /// condition that the target prints differently.

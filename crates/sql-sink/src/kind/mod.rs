@@ -6,13 +6,16 @@
 //! their commands. `config` reads a stored sink's settings, and `description` reports them.
 //! `stored` exports a sink, and removes its bookkeeping. `earlier_copy` compares the selection with
 //! a copy that a new sink overwrites, and `rules` keeps the record of what a pipeline hides.
+//! `definitions` and `access` compare what rows do not show, and `document` stores the source's earlier state.
 
+mod access;
 mod checks;
 mod config;
 mod copies;
 mod cutover;
 mod definitions;
 mod description;
+mod document;
 mod earlier_copy;
 mod evolution;
 mod folded_names;
@@ -110,6 +113,10 @@ impl TargetKind for SqlKind {
 
     async fn forget(&self, sink: &str, resolved: &Settings) -> Result<bool, CommandError> {
         stored::forget(sink, resolved).await.map(|()| true)
+    }
+
+    async fn is_cut_over(&self, sink: &str, resolved: &Settings) -> Result<bool, CommandError> {
+        stored::is_cut_over(sink, resolved).await
     }
 
     async fn store_rules(

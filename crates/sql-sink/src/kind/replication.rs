@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use highwater_cdc::defaults;
 use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_connector::definitions::Definitions;
-use highwater_control::connector::is_set;
+use highwater_control::connector::{Connector, Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
 use highwater_control::host::Permission;
@@ -28,12 +28,12 @@ use super::config::{
     SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_place, sink_settings, table_format,
 };
 use super::copies::Copies;
-use super::cutover::SqlCutover;
 use super::cutover::marker::{self, refuse_resumption};
+use super::cutover::{SqlCutover, unlogged_names};
 use super::evolution::{self, Evolution};
 use super::schema::{self, Schema};
 use super::verifier::UrlVerifier;
-use super::{checks, obstacles, unlisted};
+use super::{access, checks, obstacles, unlisted};
 use crate::privileges;
 use crate::schema::Copier;
 
@@ -53,6 +53,10 @@ pub(super) struct SqlTarget {
     copier: Option<Copier>,
     /// The PostgreSQL source whose routines are copied.
     routine_source: Option<Address>,
+    /// The source, and the pipeline for whose cut-over its state is recorded.
+    observed: Option<(Endpoint, Pipeline)>,
+    /// Whether the source connector is new, so that no rename can have escaped its rules yet.
+    is_source_new: bool,
     /// The sink's own selection, as of the last step that needed it.
     narrowing: Narrowing,
 }
@@ -67,6 +71,8 @@ impl SqlTarget {
             schema: None,
             copier: None,
             routine_source: None,
+            observed: None,
+            is_source_new: false,
             narrowing: Narrowing::default(),
         }
     }
@@ -95,6 +101,23 @@ impl SqlTarget {
         let mut source = Database::connect(address, "source", STATEMENT_TIMEOUT).await?;
         let mut writer = self.endpoint.connect_writable(STATEMENT_TIMEOUT).await?;
         Ok(privileges::close_routines(&mut source, &mut writer).await?)
+    }
+
+    /// Records the facts about the source with which a cut-over compares it. A failure does not stop
+    /// the replication, because a cut-over without the records warns or asks for consent.
+    async fn record_source(&self, operator: &dyn Operator, is_new: bool) {
+        let Some((source, pipeline)) = &self.observed else { return };
+        let endpoints = [source, &self.endpoint];
+        let recorded = async {
+            if is_new && self.is_source_new {
+                unlogged_names::record(endpoints, &pipeline.sink.name).await?;
+            }
+            access::record_privileges(endpoints, pipeline, &self.narrowing, is_new).await
+        };
+        let warnings = Box::pin(recorded).await.unwrap_or_else(|error| {
+            vec![format!("the source's state was not recorded for a cut-over: {}", error.what)]
+        });
+        warnings.iter().for_each(|warning| operator.warn(&safe(warning)));
     }
 
     /// Returns the settings for names in lower case, unless the sink already writes other names.
@@ -390,6 +413,7 @@ impl Target for SqlTarget {
         api: &dyn Server,
         draft: &mut Draft,
     ) -> Result<(), CommandError> {
+        self.is_source_new = draft.stored_source.is_none();
         let is_examined = self.needed_settings.is_some();
         if draft.options.until_caught_up && !is_examined {
             match self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await {
@@ -402,6 +426,11 @@ impl Target for SqlTarget {
         if is_examined || draft.options.until_caught_up {
             self.narrowing = draft.narrowing(api).await?;
             self.schema = self.schema_of(draft, &draft.sink_config);
+            let pipeline = Pipeline::new(
+                Connector::new(&draft.name, draft.source_config.clone()),
+                Connector::new(&draft.sink, draft.sink_config.clone()),
+            );
+            self.observed = draft.source.clone().map(|source| (source, pipeline));
             let has_routines = |source: &&Endpoint| {
                 [source.engine, self.endpoint.engine] == [Engine::Postgres; 2]
                     && is_set(&draft.sink_config, schema::LEVEL, "full")
@@ -429,6 +458,7 @@ impl Target for SqlTarget {
             None => schema.copier(api.operator()).await?,
         };
         schema.prepare(api.operator(), &copier, draft.options.detach).await?;
+        self.record_source(api.operator(), true).await;
         self.close_routines().await
     }
 
@@ -456,6 +486,7 @@ impl Target for SqlTarget {
     async fn finish_copy(&self, operator: &dyn Operator) -> Result<(), CommandError> {
         let Some(schema) = &self.schema else { return Ok(()) };
         schema.finish_copy(operator).await?;
+        self.record_source(operator, false).await;
         self.close_routines().await
     }
 }

@@ -41,6 +41,11 @@ pub(super) fn address_of(resolved: &Settings) -> Result<Address, CommandError> {
     Ok(address)
 }
 
+pub(super) async fn is_cut_over(sink: &str, resolved: &Settings) -> Result<bool, CommandError> {
+    let mut target = Database::connect(&address_of(resolved)?, "target", STATEMENT_TIMEOUT).await?;
+    marker::has_stopped(&mut target, sink).await
+}
+
 /// Deletes a sink's rows from the bookkeeping tables, apart from the marker of a cut-over. Drops the
 /// tables if that leaves all of them empty.
 pub(super) async fn forget(sink: &str, resolved: &Settings) -> Result<(), CommandError> {

@@ -17,6 +17,7 @@ use highwater_database::conversion::Rules;
 use highwater_verify::{CopyOptions, Database, Engine, RowTarget, Scope, TableName, compare_copy};
 use serde_json::{Map, Value};
 
+use super::access::Sides;
 use super::config::{configure_comparison, table_format, target_settings, uses_url_schema};
 use super::cutover::marker::is_released;
 use super::definitions;
@@ -218,6 +219,7 @@ async fn compare_tables(
     }
     let is_cut_over = !sinks_of(&mut target).await.is_empty()
         && is_released(&mut target, &source.name, sink.map(|sink| sink.name.as_str())).await;
+    let is_one_engine = source.engine == target.engine;
     drop((source, target));
     let scope = Scope { tables, names: &names, is_whole };
     let mut comparison =
@@ -226,6 +228,19 @@ async fn compare_tables(
         definitions::compare([address, target_address], scope, &options, sink, is_cut_over).await?;
     if comparison.definitions.is_empty() {
         definitions::drop_index_notes([address, target_address], &mut comparison);
+    }
+    if is_one_engine {
+        let timeout = options.base.statement_timeout;
+        let mut sides = Sides::connect([address, target_address], timeout).await?;
+        comparison.remarks =
+            definitions::unseen(&mut sides.source, &mut sides.target, sink).await?;
+        sides.select(tables, &names, sink).await?;
+        Box::pin(sides.report(&mut comparison)).await?;
+        // `--strict` must not reject the access to other objects, or the pipeline's own publication.
+        let Comparison { access, definitions, remarks, .. } = &mut comparison;
+        let publications = definitions.extract_if(.., |own| own.name.starts_with("publication "));
+        remarks
+            .extend(access.extract_if(.., |_| !is_whole).chain(publications).map(|own| own.text()));
     }
     comparison.is_cut_over = is_cut_over;
     Ok(comparison)

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use highwater_verify::{Cause, Database, Error};
+use highwater_verify::{Cause, Database, Error, TableName};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+
+use super::Scope;
 
 /// The JSON of a [`Grant`], from the row `a` of `aclexplode`.
 const GRANT: &str = "json_build_object('grantee', CASE WHEN a.grantee <> 0 THEN pg_get_userbyid(a.grantee) END,
@@ -34,6 +36,7 @@ const DATABASE: &str = "
         (SELECT json_agg(json_build_object('role', CASE WHEN setrole <> 0 THEN pg_get_userbyid(setrole) END,
             'is_local', setdatabase <> 0, 'name', split_part(item, '=', 1), 'value', substr(item, strpos(item, '=') + 1))
             ORDER BY setdatabase) FROM pg_db_role_setting, unnest(setconfig) item WHERE setdatabase IN (0, d.oid)) AS settings,
+        (SELECT json_object_agg(extname, pg_get_userbyid(extowner)) FROM pg_extension) AS extension_owners,
         (SELECT json_object_agg(name, reset_val) FROM pg_settings WHERE context = 'user') AS session
     FROM pg_database d WHERE datname = current_database()";
 
@@ -48,6 +51,7 @@ pub(super) struct Catalog {
     pub(super) has_maintain: bool,
     pub(super) locale: String,
     pub(super) roles: BTreeMap<String, Role>,
+    pub(super) extension_owners: BTreeMap<String, String>,
     pub(super) settings: Vec<Setting>,
     /// The values at login of the settings that any user may change.
     pub(super) session: BTreeMap<String, String>,
@@ -90,6 +94,7 @@ pub(super) struct Object {
     pub(super) kind: String,
     /// The qualified name, as SQL.
     pub(super) identity: String,
+    pub(super) oid: String,
     pub(super) schema: String,
     /// The name within the schema. A column's sequence has the name of its table.
     pub(super) name: String,
@@ -103,7 +108,15 @@ pub(super) struct Object {
     pub(super) keeps_owner: bool,
     pub(super) has_row_security: bool,
     pub(super) policy_roles: Vec<String>,
+    pub(super) columns: Vec<String>,
     pub(super) grants: Vec<Grant>,
+}
+
+impl Object {
+    pub(super) fn is_copied(&self, scope: &Scope) -> bool {
+        let name = TableName { schema: self.schema.clone(), table: self.name.clone() };
+        !self.is_of_table || self.is_built_in || scope.copies.contains_key(&name)
+    }
 }
 
 /// The privileges that a role's new objects of one kind get.
@@ -132,8 +145,14 @@ pub(super) struct Grant {
 }
 
 /// Reads a database. Built-in objects count only if their privileges were changed, or on request.
-pub(super) async fn read(database: &mut Database, all_built_in: bool) -> Result<Catalog, Error> {
-    let objects = include_str!("objects.sql").replace("{all_built_in}", &all_built_in.to_string());
+pub(super) async fn read(
+    database: &mut Database,
+    all_built_in: bool,
+    large_objects: bool,
+) -> Result<Catalog, Error> {
+    let objects = include_str!("objects.sql")
+        .replace("{all_built_in}", &all_built_in.to_string())
+        .replace("{large_objects}", &large_objects.to_string());
     let own_schema = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
         WHERE c.oid = to_regclass('highwater_tables')";
     Ok(Catalog {
@@ -149,7 +168,7 @@ async fn parsed<T: DeserializeOwned>(
     query: &str,
 ) -> Result<Vec<T>, Error> {
     let sql = format!(
-        "SET LOCAL search_path = ''; SELECT json_strip_nulls(to_json(answer)) FROM ({}) answer",
+        "SET LOCAL search_path = ''; SET LOCAL jit = off; SELECT json_strip_nulls(to_json(answer)) FROM ({}) answer",
         query.replace("{grant}", GRANT)
     );
     let parse = |json: String| {

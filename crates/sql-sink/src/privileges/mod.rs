@@ -7,10 +7,12 @@
 //!   into [`Fix`]es, without I/O.
 //! - `mysql` compares MySQL's accounts and grants, and `definers` the accounts that its views,
 //!   routines and triggers run as.
+//! - `freeze` finds the revocations that may only have stopped the applications.
 //! - `role_map` has the operator's choice of other names.
 
 mod catalog;
 mod definers;
+pub(crate) mod freeze;
 mod mysql;
 mod objects;
 mod role_map;
@@ -40,6 +42,10 @@ pub(crate) struct Scope {
     pub(crate) roles: RoleMap,
     /// Whether the target's URL sets the search path of Highwater's sessions.
     pub(crate) has_own_path: bool,
+    /// Whether large objects are compared. There can be millions, so only a cut-over does that.
+    pub(crate) has_large_objects: bool,
+    /// The privileges that count as the source's, because they were revoked only to freeze it.
+    pub(crate) restored: Vec<freeze::Holding>,
 }
 
 impl Scope {
@@ -86,6 +92,8 @@ impl Fix {
 pub(crate) struct Plan {
     /// The fixes, in the order in which they must run.
     pub(crate) fixes: Vec<Fix>,
+    /// The difference that replaces the grants, if a user may not read them.
+    pub(crate) unread: Option<Fix>,
     /// Facts for the operator that never refuse a cut-over.
     pub(crate) notes: Vec<String>,
 }
@@ -99,9 +107,14 @@ pub(crate) async fn plan(
     if source.engine == Engine::MySql {
         return mysql::plan(source, target, scope).await;
     }
-    let source = catalog::read(source, false).await?;
+    let mut source = catalog::read(source, false, scope.has_large_objects).await?;
+    source.restore(&scope.restored);
     let has_built_in = source.objects.iter().any(|object| object.is_built_in);
-    Ok(compare(&source, &catalog::read(target, has_built_in).await?, scope))
+    Ok(compare(
+        &source,
+        &catalog::read(target, has_built_in, scope.has_large_objects).await?,
+        scope,
+    ))
 }
 
 fn compare(source: &catalog::Catalog, target: &catalog::Catalog, scope: &Scope) -> Plan {
@@ -112,7 +125,10 @@ fn compare(source: &catalog::Catalog, target: &catalog::Catalog, scope: &Scope) 
     fixes.extend(pairs.iter().filter_map(|pair| pair.privileges(&roles)));
     fixes.extend(settings::fixes(&roles, &involved, scope));
     fixes.extend(pairs.iter().filter_map(|pair| pair.owner(&roles)));
-    Plan { fixes, notes: roles.notes(&involved) }
+    // One missing membership can prevent the transfer of many objects.
+    let mut seen = BTreeSet::new();
+    fixes.retain(|fix| seen.insert(fix.difference.text()));
+    Plan { fixes, unread: None, notes: roles.notes(&involved) }
 }
 
 /// Runs the statements of `fixes`, and returns a sentence for each fix that the target rejects.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_control::kind::Impact;
 use highwater_verify::{Cause, Database, Engine, Error, TableName};
 
+use super::freeze::{Holding, Holdings, Subject};
 use super::{Fix, Plan, ROLE_MAP, RoleMap, Scope, definers};
 
 const ENGINE: Engine = Engine::MySql;
@@ -87,6 +88,17 @@ enum Level {
     Object { keyword: String, name: String },
 }
 
+impl Level {
+    fn subject(&self) -> Subject {
+        let name = match self {
+            Self::Server => "the server".to_owned(),
+            Self::Database => "the database".to_owned(),
+            Self::Object { keyword, name } => format!("{} {name}", keyword.to_lowercase()),
+        };
+        Subject { name, ..Subject::default() }
+    }
+}
+
 /// An account's privileges on each object, as SQL.
 type Grants = BTreeMap<Level, BTreeSet<String>>;
 
@@ -103,7 +115,53 @@ struct Catalog {
     grants: BTreeMap<Account, Grants>,
     /// Each member with its role.
     memberships: BTreeSet<[Account; 2]>,
+    /// Each account with a role that is active at its login.
+    default_roles: BTreeSet<[Account; 2]>,
     others: BTreeSet<String>,
+}
+
+impl Catalog {
+    /// Lists the levels at which a privilege can apply to what is copied.
+    fn levels(&self, scope: &Scope) -> BTreeMap<Subject, Level> {
+        let mut levels = vec![Level::Server, Level::Database];
+        for name in scope.copies.keys().map(|name| &name.table).chain(&self.others) {
+            let object = |it: &str| Level::Object { keyword: it.to_owned(), name: name.clone() };
+            levels.extend(["TABLE", "FUNCTION", "PROCEDURE"].map(object));
+        }
+        levels.into_iter().map(|level| (level.subject(), level)).collect()
+    }
+
+    /// Adds the privileges that the source had before its freeze.
+    fn restored(mut self, scope: &Scope) -> Self {
+        let levels = self.levels(scope);
+        for holding in &scope.restored {
+            let Some(level) = levels.get(&holding.subject) else { continue };
+            let grants = self.grants.entry(Account::parse(&holding.role)).or_default();
+            grants.entry(level.clone()).or_default().extend(holding.privileges.clone());
+        }
+        self
+    }
+}
+
+pub(super) async fn holdings(
+    source: &mut Database,
+    scope: &Scope,
+) -> Result<Option<Holdings>, Error> {
+    let Some(catalog) = read(source).await? else { return Ok(None) };
+    let subjects: BTreeSet<_> = catalog.levels(scope).into_keys().collect();
+    let mut holdings = Vec::new();
+    for (account, grants) in catalog.grants {
+        holdings.extend(grants.into_iter().map(|(level, privileges)| Holding {
+            role: account.to_string(),
+            subject: level.subject(),
+            is_of_rows: true,
+            is_of_container: false,
+            privileges,
+        }));
+    }
+    holdings.retain(|holding| subjects.contains(&holding.subject));
+    let roles = catalog.accounts.iter().map(Account::to_string).collect();
+    Ok(Some(Holdings { holdings, roles, subjects }))
 }
 
 /// Returns `None` if the user may not read the grant tables. `information_schema` would then
@@ -155,15 +213,31 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
     for sql in OTHERS {
         catalog.others.extend(database.rows(sql).await?.concat());
     }
-    let members = match catalog.is_mariadb {
-        true => "SELECT CONCAT(user, '@', host), CONCAT(role, '@') FROM mysql.roles_mapping",
-        false => {
-            "SELECT CONCAT(to_user, '@', to_host), CONCAT(from_user, '@', from_host) FROM mysql.role_edges"
-        }
+    let [members, defaults] = match catalog.is_mariadb {
+        true => [
+            "CONCAT(user, '@', host), CONCAT(role, '@') FROM mysql.roles_mapping",
+            "CONCAT(user, '@', host), CONCAT(default_role, '@') FROM mysql.user WHERE LENGTH(default_role) > 0",
+        ],
+        false => [
+            "CONCAT(to_user, '@', to_host), CONCAT(from_user, '@', from_host) FROM mysql.role_edges",
+            "CONCAT(user, '@', host), CONCAT(default_role_user, '@', default_role_host) FROM mysql.default_roles",
+        ],
     };
-    let rows = database.rows(members).await?.into_iter().flat_map(<[String; 2]>::try_from);
-    catalog.memberships = rows.map(|row| row.map(|text| Account::parse(&text))).collect();
+    catalog.memberships = account_pairs(database, members).await?;
+    let activates_all =
+        !catalog.is_mariadb && database.value("SELECT @@activate_all_roles_on_login").await? == "1";
+    catalog.default_roles =
+        account_pairs(database, if activates_all { members } else { defaults }).await?;
     Ok(catalog)
+}
+
+async fn account_pairs(
+    database: &mut Database,
+    selection: &str,
+) -> Result<BTreeSet<[Account; 2]>, Error> {
+    let rows = database.rows(&format!("SELECT {selection}")).await?;
+    let rows = rows.into_iter().flat_map(<[String; 2]>::try_from);
+    Ok(rows.map(|row| row.map(|text| Account::parse(&text))).collect())
 }
 
 pub(super) async fn plan(
@@ -173,7 +247,8 @@ pub(super) async fn plan(
 ) -> Result<Plan, Error> {
     let mut plan = Plan::default();
     compare_settings(source, target, scope, &mut plan).await?;
-    let (original, copy) = (read(source).await?, read(target).await?);
+    let original = read(source).await?.map(|catalog| catalog.restored(scope));
+    let copy = read(target).await?;
     let accounts = copy.as_ref().map(|copy| &copy.accounts);
     // Replacing a routine drops its grants, so they follow.
     plan.fixes.extend(definers::fixes(source, target, &scope.roles, accounts).await?);
@@ -190,7 +265,7 @@ pub(super) async fn plan(
         "are neither compared nor copied, because the {side}'s user lacks SELECT ON mysql.*"
     );
     let impact = if has_grants { Impact::Essential } else { Impact::Minor };
-    plan.fixes.push(Fix::manual("privileges", what, impact, Vec::new()));
+    plan.unread = Some(Fix::manual("privileges", what, impact, Vec::new()));
     Ok(plan)
 }
 
@@ -295,16 +370,46 @@ fn compare(source: &Catalog, target: &Catalog, scope: &Scope) -> Vec<Fix> {
             (!members.contains(pair), [member, role].map(Account::quoted));
         let (side, sql) = match is_more_open {
             true => ("target", format!("REVOKE {of} FROM {to};")),
-            false => ("source", format!("GRANT {of} TO {to}; -- set its default role too")),
+            false => ("source", format!("GRANT {of} TO {to};")),
         };
         let what = format!("is a member of {role} only in the {side}");
         let fix = Fix::manual(&format!("role {member}"), what, Impact::Essential, vec![sql]);
         fixes.push(Fix { is_more_open, ..fix });
     }
+    let mut defaults: BTreeSet<_> = source.default_roles.iter().map(mapped).collect();
+    defaults.retain(|pair| members.contains(pair) && wanted.contains_key(&pair[1]));
+    // The target's other roles belong to other databases, or differ in their membership.
+    let is_other =
+        |pair: &&[Account; 2]| !(members.contains(*pair) && wanted.contains_key(&pair[1]));
+    defaults.extend(target.default_roles.iter().filter(is_other).cloned());
+    fixes.extend(wanted.keys().filter_map(|account| default_role_fix(target, account, &defaults)));
     for account in &target.accounts {
         fixes.extend(grant_fixes(target, scope, account, wanted.get(account)));
     }
     fixes
+}
+
+/// Reports an account whose sessions begin with other roles than in the source.
+fn default_role_fix(
+    target: &Catalog,
+    account: &Account,
+    wanted: &BTreeSet<[Account; 2]>,
+) -> Option<Fix> {
+    let is_own = |[member, _]: &&[Account; 2]| member == account;
+    let missing = wanted.difference(&target.default_roles).find(is_own);
+    let surplus = target.default_roles.difference(wanted).find(is_own);
+    let [_, role] = missing.or(surplus)?;
+    // A MariaDB account has one default role.
+    let (roles, word): (Vec<_>, _) = match target.is_mariadb {
+        true => (missing.iter().map(|[_, role]| ENGINE.quoted(&role.user)).collect(), "FOR"),
+        false => (wanted.iter().filter(is_own).map(|[_, role]| role.quoted()).collect(), "TO"),
+    };
+    let roles = if roles.is_empty() { "NONE".to_owned() } else { roles.join(", ") };
+    let sql = format!("SET DEFAULT ROLE {roles} {word} {};", account.quoted());
+    let side = if missing.is_some() { "source" } else { "target" };
+    let what = format!("has the default role {role} only in the {side}");
+    let fix = Fix::manual(&format!("role {account}"), what, Impact::Essential, vec![sql]);
+    Some(Fix { is_more_open: surplus.is_some(), ..fix })
 }
 
 /// Compares the privileges of one of the target's accounts.

@@ -115,7 +115,7 @@ fn default_pairs<'a>(
     pairs
 }
 
-fn label(object: &Object) -> String {
+pub(super) fn label(object: &Object) -> String {
     format!("{} {}", object.kind.to_lowercase(), object.identity)
 }
 

@@ -9,6 +9,7 @@ WITH found (rank, kind, class, id, namespace, owner, acl, code) AS (
     UNION ALL SELECT 5, 'TYPE', tableoid, oid, typnamespace, typowner, typacl, 'T' FROM pg_type t WHERE oid >= 16384
         AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = t.tableoid AND objid = t.oid AND deptype = 'i')
     UNION ALL SELECT 5, 'LARGE OBJECT', 'pg_largeobject'::regclass, oid, 0, lomowner, lomacl, 'L' FROM pg_largeobject_metadata
+        WHERE {large_objects}
     UNION ALL SELECT 5, 'LANGUAGE', tableoid, oid, 0, lanowner, lanacl, 'l' FROM pg_language WHERE lanpltrusted
     UNION ALL SELECT 5, 'FOREIGN DATA WRAPPER', tableoid, oid, 0, fdwowner, fdwacl, 'F' FROM pg_foreign_data_wrapper
     UNION ALL SELECT 5, 'SERVER', tableoid, oid, 0, srvowner, srvacl, 'S' FROM pg_foreign_server
@@ -34,7 +35,8 @@ SELECT kind, identity, nspname AS schema, pg_get_userbyid(owner) AS owner, is_bu
     CASE WHEN rank > 2 THEN coalesce(parent.relname::text, c.relname::text,
         substr(identity, coalesce(length(quote_ident(nspname)) + 2, 1))) END AS name,
     parent.attname AS numbered_column, coalesce(parent.relkind, c.relkind) IN ('r', 'p') AS is_of_table,
-    c.relrowsecurity AS has_row_security,
+    c.relrowsecurity AS has_row_security, id::text AS oid,
+    (SELECT json_agg(attname) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
     -- Before PostgreSQL 15, the schema public belongs to the server's first user.
     is_built_in OR kind = 'SCHEMA' AND id = 2200 AND owner = 10
         AND current_setting('server_version_num')::int < 150000 AS keeps_owner,

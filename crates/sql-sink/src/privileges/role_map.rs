@@ -31,6 +31,13 @@ impl RoleMap {
         Ok(Self(names))
     }
 
+    /// Returns the setting for the opposite direction, unless two roles have one new name.
+    pub(crate) fn inverted(&self) -> Option<String> {
+        let back: BTreeMap<_, _> = self.0.iter().map(|(old, new)| (new, old)).collect();
+        let items: Vec<_> = back.iter().map(|(new, old)| format!("{new}={old}")).collect();
+        (back.len() == self.0.len()).then(|| items.join(","))
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use highwater_control::kind::Impact;
-use highwater_verify::{Engine, TableName};
+use highwater_verify::Engine;
 
-use super::catalog::{Catalog, Object, Role};
+use super::catalog::{Catalog, Role};
 use super::{Fix, ROLE_MAP, RoleMap, Scope};
 
 /// The predefined roles whose members need no grant.
@@ -34,7 +34,7 @@ pub(super) struct Involved<'a> {
 impl<'a> Roles<'a> {
     pub(super) fn new(source: &'a Catalog, target: &'a Catalog, map: &'a RoleMap) -> Self {
         let mut roles = Self { source, target, map, replaces_user: false };
-        // Hosted services choose the name of a database's owner. A superuser never stands in for an
+        // Hosted services choose the name of a database's owner. A superuser never replaces an
         // ordinary role, because the role's views and routines would get its rights.
         roles.replaces_user = map.get(&source.user).is_none()
             && !roles.controls(&source.user)
@@ -64,12 +64,8 @@ impl<'a> Roles<'a> {
 
     pub(super) fn involved(&self, scope: &Scope) -> Involved<'a> {
         let source = self.source;
-        let is_copied = |object: &&Object| {
-            let name = TableName { schema: object.schema.clone(), table: object.name.clone() };
-            !object.is_of_table || object.is_built_in || scope.copies.contains_key(&name)
-        };
         let (mut all, mut owners) = (BTreeSet::new(), BTreeSet::new());
-        for object in source.objects.iter().filter(is_copied) {
+        for object in source.objects.iter().filter(|object| object.is_copied(scope)) {
             owners.extend((!object.keeps_owner).then_some(object.owner.as_str()));
             let grantees = object.grants.iter().map(|grant| grant.grantee.as_str());
             all.extend(grantees.filter(|name| *name != object.owner));
@@ -103,6 +99,18 @@ impl<'a> Roles<'a> {
                 "role {} takes the place of the source's role {}; the sink's {ROLE_MAP} can choose another",
                 self.target.user, self.source.user
             ));
+        }
+        // PostgreSQL has no statement that changes the owner of an extension.
+        for (name, owner) in &self.source.extension_owners {
+            let wanted = self.mapped(owner);
+            if let Some(actual) = self.target.extension_owners.get(name)
+                && actual != wanted
+                && !is_superuser(self.source, owner)
+            {
+                notes.push(format!(
+                    "extension {name} belongs to {actual} in the target, so {wanted} cannot update or drop it"
+                ));
+            }
         }
         notes
     }

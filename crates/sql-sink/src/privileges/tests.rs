@@ -84,3 +84,31 @@ fn only_the_roles_of_a_policy_are_mapped() {
         assert!(RoleMap::parse(text).is_err(), "{text}");
     }
 }
+
+#[test]
+fn roles_are_mapped_back_unless_they_were_merged() {
+    let inverted = |text| RoleMap::parse(text).unwrap().inverted();
+    assert_eq!(inverted("a=x,b=y").as_deref(), Some("x=a,y=b"));
+    assert_eq!(inverted("a=x,b= x"), None);
+}
+
+#[test]
+fn only_the_loss_of_all_writes_to_existing_objects_looks_like_a_freeze() {
+    let holdings = |oid: &str, privileges: &str| {
+        let mut object = view("admin", &[]);
+        let grant = |name| json!({ "grantee": "web", "privilege": name });
+        object["grants"] = privileges.split(' ').map(grant).collect();
+        object["oid"] = oid.into();
+        database(json!({ "roles": { "web": {} }, "objects": [object] })).holdings(&Scope::default())
+    };
+    let earlier = holdings("1", "SELECT INSERT DELETE").holdings;
+    for (oid, privileges, is_total) in [
+        ("1", "SELECT", Some(true)),
+        ("1", "SELECT INSERT", Some(false)),
+        ("1", "INSERT DELETE", None),
+        ("2", "SELECT", None),
+    ] {
+        let losses = holdings(oid, privileges).losses(&earlier);
+        assert_eq!(losses.first().map(|loss| loss.is_total), is_total, "{oid} {privileges}");
+    }
+}

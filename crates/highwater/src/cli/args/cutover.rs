@@ -44,7 +44,7 @@ pub(crate) struct CutoverArguments {
     #[arg(long, conflicts_with_all = ["finish", "strict"])]
     pub(crate) accept_rejected: bool,
     /// Cut over although this object differs, such as 'view public.totals'. Can be repeated.
-    #[arg(long, value_name = "NAME", conflicts_with = "finish")]
+    #[arg(long, value_name = "NAME")]
     pub(crate) accept: Vec<String>,
     /// After a cut-over, apply the rows that have changed in the source since, and stop the sink
     /// again. They overwrite the target's rows with the same keys.

@@ -1,6 +1,7 @@
 //! Diagnostic checks of the server and its host machine, for `GET /highwater/v1/doctor` and
 //! `highwater server --check`.
 
+mod cutover;
 pub(crate) mod folders;
 
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use axum::{Json, Router};
 use highwater_api::build;
 use highwater_api::health::DoctorReport;
 use highwater_connector::{Finding, Severity};
+use highwater_control::kind::Kinds;
 use highwater_kafka::Bootstrap;
 use highwater_log::{Log, LogError, Opening, PartitionState, TopicInfo};
 use highwater_streams::Streams;
@@ -31,6 +33,7 @@ pub(crate) struct Doctor {
     pub(crate) log: CheckedLog,
     pub(crate) worker: Worker,
     pub(crate) streams: Streams,
+    pub(crate) kinds: Kinds,
     /// The command-line flag and the address of each listener to check.
     pub(crate) listeners: Vec<(&'static str, SocketAddr)>,
 }
@@ -77,6 +80,7 @@ impl Doctor {
         let open = self.listeners.iter().filter(|(flag, _)| !self.is_guarded(flag));
         findings.extend(open.filter_map(|(flag, at)| of_listener(flag, *at)));
         findings.extend(self.worker.examine().await);
+        cutover::correct(&mut findings, &self.worker, &self.kinds).await;
         findings.extend(self.streams.examine().await);
         // The server creates its data folder for its owner only, so a local server exposes no secret.
         let is_local = self.listeners.iter().all(|(_, address)| address.ip().is_loopback());

@@ -4,64 +4,70 @@ use std::collections::BTreeSet;
 
 use highwater_control::connector::{Pipeline, is_set};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Difference, Impact, refused};
-use highwater_control::selection::selected;
+use highwater_control::kind::{Difference, Impact};
 use highwater_control::text::safe;
-use highwater_database::Address;
-use highwater_verify::{CopyOptions, Database, Engine};
+use highwater_verify::{Database, Engine};
 
-use super::{SqlCutover, behaviour, unlogged};
-use crate::kind::config::configure_comparison;
-use crate::kind::obstacles::listed;
+use super::{SqlCutover, behaviour};
+use crate::kind::access::{Sides, is_copied};
 use crate::kind::schema::LEVEL;
-use crate::privileges::{self, Fix, ROLE_MAP, RoleMap, Scope};
+use crate::privileges::{self, Fix};
 
 /// A change of owner merges privileges, and a new definer drops them, so a further round corrects them.
 const ROUNDS: usize = 3;
 
-/// The two databases, and the pipeline's part of them.
-struct Sides {
-    source: Database,
-    target: Database,
-    scope: Scope,
-}
-
 impl SqlCutover<'_> {
     async fn sides(&self, pipeline: &Pipeline) -> Result<Sides, CommandError> {
-        let mut source = Database::connect(self.source.address(), "source", self.timeout).await?;
-        let mut target = Database::connect(self.target.address(), "target", self.timeout).await?;
-        let mut options = CopyOptions::default();
-        configure_comparison(&pipeline.sink, &mut options);
-        let names = target.target_names(&source, options.base.table_format.as_deref()).await?;
-        let names = names.folded(options.folds_names);
-        let all = source.tables().await?;
-        let tables = self.narrowing.tables(selected(&pipeline.source.config, &all)?);
-        let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
-        let is_mysql = source.engine == Engine::MySql;
-        let own = all.iter().filter(|table| !is_mysql || table.name.schema == source.name);
-        let known: BTreeSet<_> = own.map(|table| names.of(&table.name)).collect();
-        let foreign = target.tables().await?.into_iter().map(|table| table.name).filter(|name| {
-            !known.contains(name)
-                && !name.table.starts_with("highwater_")
-                && (!is_mysql || name.schema == target.name)
-        });
-        let roles = RoleMap::parse(pipeline.sink.config[ROLE_MAP].as_str().unwrap_or_default());
-        let scope = Scope {
-            copies: lineages.map(|name| (name.clone(), names.of(name))).collect(),
-            shared_schemas: foreign.map(|name| name.schema).collect(),
-            roles: roles.map_err(|why| refused(&format!("{ROLE_MAP} {why}"), "correct it"))?,
-            has_own_path: matches!(self.target.address(), Address::Postgres(login) if !login.search_path.is_empty()),
+        let addresses = [self.source.address(), self.target.address()];
+        let mut sides = Sides::connect(addresses, self.timeout).await?;
+        sides.select_pipeline(pipeline, &self.narrowing).await?;
+        sides.scope.has_large_objects = true;
+        Ok(sides)
+    }
+
+    /// Adds to the scope the privileges that, by the operator's word, were revoked only for the pause.
+    /// Returns the other revocations that look like a freeze.
+    async fn lift_freezes(
+        &self,
+        pipeline: &Pipeline,
+        sides: &mut Sides,
+    ) -> Result<Vec<Difference>, CommandError> {
+        let mut questions = Vec::new();
+        if !is_copied([&self.source, &self.target], &pipeline.sink) {
+            return Ok(questions);
+        }
+        let Some(losses) = sides.losses(&pipeline.sink.name).await? else {
+            self.warn_once(
+                "the source's earlier privileges are unknown, so undo in the target any REVOKE that froze it",
+            );
+            return Ok(questions);
         };
-        Ok(Sides { source, target, scope })
+        for mut loss in losses {
+            if let Some(unrelated) = loss.split_unrelated() {
+                self.warn_once(&unrelated.warning());
+            }
+            if loss.holdings.is_empty() {
+                continue;
+            }
+            let is_permanent = self.log.accepts(&loss.revocation());
+            if !is_permanent && self.log.accepts(&loss.freeze()) {
+                self.warn_once(&loss.restoration());
+                sides.scope.restored.extend(loss.holdings);
+            } else if !is_permanent && loss.is_total {
+                questions.push(loss.question());
+            } else {
+                self.warn_once(&loss.warning());
+            }
+        }
+        Ok(questions)
     }
 
     /// Returns true if the cut-over removes a difference. One that the operator has accepted stays.
     fn applies(&self, fix: &Fix) -> bool {
-        let unaccepted = Difference::new(&fix.difference.name, "", Impact::Essential);
-        !fix.statements.is_empty() && self.log.refuses(&unaccepted)
+        !fix.statements.is_empty() && !self.log.accepts(&fix.difference.name)
     }
 
-    fn warn_once(&self, text: &str) {
+    pub(super) fn warn_once(&self, text: &str) {
         if self.log.warnings().iter().all(|earlier| earlier != text) {
             self.log.warn(text);
         }
@@ -82,13 +88,15 @@ impl SqlCutover<'_> {
     /// its user may lose the right to alter the tables.
     pub(super) async fn copy_access(&self, pipeline: &Pipeline) -> Result<(), CommandError> {
         let engine = self.target.engine;
-        if self.source.engine != engine || !is_set(&pipeline.sink.config, LEVEL, "full") {
+        if !is_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(());
         }
         let (mut previous, mut failures, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
         for round in 0..ROUNDS {
             // Only a new session has the new search path.
-            let Sides { mut source, mut target, scope } = self.sides(pipeline).await?;
+            let mut sides = self.sides(pipeline).await?;
+            self.lift_freezes(pipeline, &mut sides).await?;
+            let Sides { mut source, mut target, scope } = sides;
             let mut fixes = privileges::plan(&mut source, &mut target, &scope).await?.fixes;
             fixes.retain(|fix| self.applies(fix));
             if fixes.is_empty() || fixes == previous {
@@ -117,20 +125,13 @@ impl SqlCutover<'_> {
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<Vec<Difference>, CommandError> {
-        let Sides { mut source, mut target, scope } = self.sides(pipeline).await?;
+        let mut sides = self.sides(pipeline).await?;
+        let mut differences = self.lift_freezes(pipeline, &mut sides).await?;
+        let Sides { mut source, mut target, scope } = sides;
         let found =
             behaviour::compare(&mut source, &mut target, &scope.copies, is_sink_stopped).await?;
         found.notes.iter().for_each(|note| self.warn_once(note));
-        let mut differences = found.differences;
-        let mut unwatched = unlogged::tables(&mut source).await?;
-        unwatched.retain(|name| is_sink_stopped && scope.copies.contains_key(name));
-        if !unwatched.is_empty() {
-            let names: Vec<_> = unwatched.iter().map(ToString::to_string).collect();
-            self.warn_once(&format!(
-                "writes to these unlogged tables after the verification are neither copied nor detected: {}",
-                listed(&names)
-            ));
-        }
+        differences.extend(found.differences);
         if source.engine != target.engine {
             self.warn_once("owners, privileges and settings are not copied to another engine");
             return Ok(differences);
@@ -138,8 +139,7 @@ impl SqlCutover<'_> {
         let plan = privileges::plan(&mut source, &mut target, &scope).await?;
         plan.notes.iter().for_each(|note| self.warn_once(note));
         let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
-        let mut seen = BTreeSet::new();
-        for mut fix in plan.fixes.into_iter().filter(|fix| seen.insert(fix.difference.text())) {
+        for mut fix in plan.fixes.into_iter().chain(plan.unread) {
             if is_full && !is_sink_stopped && self.applies(&fix) {
                 fix.difference.impact = Impact::Pending;
             } else if !is_full && !fix.is_more_open {

@@ -71,14 +71,17 @@ pub(super) async fn remove(target: &Endpoint, sink: &str) -> Result<(), CommandE
     Ok(())
 }
 
+pub(crate) async fn has_stopped(target: &mut Database, sink: &str) -> Result<bool, CommandError> {
+    Ok(read_all(target).await?.iter().any(|marker| marker.sink == sink && marker.is_final()))
+}
+
 /// Fails if a cut-over has stopped `sink`. Such a sink must not be resumed, because applications
 /// may already be writing to the target database.
 pub(crate) async fn refuse_resumption(
     target: &mut Database,
     sink: &str,
 ) -> Result<(), CommandError> {
-    let is_final = |marker: &Marker| marker.sink == sink && marker.is_final();
-    if !read_all(target).await?.iter().any(is_final) {
+    if !has_stopped(target, sink).await? {
         return Ok(());
     }
     Err(refused(

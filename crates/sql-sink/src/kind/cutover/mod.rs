@@ -1,7 +1,7 @@
 //! The access of `highwater cutover` to its two databases.
 //!
 //! `access` copies owners and privileges, `unlogged` the tables that the trail lacks, and `behaviour`
-//! names what another engine does differently.
+//! names what another engine does differently. `unlogged_names` finds the renames that rules have missed.
 //!
 //! `steps` and `large_objects` prepare the target, `marker` stores the progress in it, and
 //! `privileges` builds the SQL for administrators. `rehearsal` works while the source is written.
@@ -16,6 +16,7 @@ mod rehearsal;
 mod reversal;
 mod steps;
 pub(super) mod unlogged;
+pub(super) mod unlogged_names;
 
 use std::time::Duration;
 
@@ -166,7 +167,7 @@ impl CutoverTarget for SqlCutover<'_> {
     ) -> Result<(), CommandError> {
         configure_comparison(&pipeline.sink, options);
         let captured = self.captured(pipeline, all, options).await?;
-        self.copy_unlogged(pipeline, captured.scope(), options, marker.is_final()).await?;
+        self.copy_unlogged(pipeline, captured.scope(), options, marker).await?;
         self.run_steps(&captured, options, marker).await
     }
 
@@ -200,11 +201,21 @@ impl CutoverTarget for SqlCutover<'_> {
         large_objects::fingerprint(&mut self.connect_source().await?).await
     }
 
+    async fn written_unlogged(&mut self, marker: &Marker) -> Result<Vec<String>, CommandError> {
+        if marker.unlogged_tables.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(unlogged::written(&mut self.connect_source().await?, marker).await?)
+    }
+
     async fn warn_of_hidden_definitions(
         &mut self,
         pipeline: &Pipeline,
     ) -> Result<(), CommandError> {
-        self.warn_of_hidden_triggers(pipeline).await
+        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let unseen = super::definitions::unseen(&mut source, &mut target, Some(&pipeline.sink));
+        unseen.await?.iter().for_each(|sentence| self.log.warn(sentence));
+        Ok(())
     }
 
     async fn grants(&mut self) -> Result<Vec<String>, CommandError> {

@@ -1,5 +1,4 @@
-//! Builds the SQL that freezes the source or grants the target's user more, and warns of what the
-//! source's user cannot see.
+//! Builds the SQL that freezes the source or grants the target's user more.
 
 use highwater_control::connector::Pipeline;
 use highwater_control::error::CommandError;
@@ -55,33 +54,6 @@ impl SqlCutover<'_> {
             statements.push("SET GLOBAL log_bin_trust_function_creators = ON;".to_owned());
         }
         Ok(statements)
-    }
-
-    /// Warns if the source's triggers should be copied, but MySQL may hide them from the user.
-    pub(super) async fn warn_of_hidden_triggers(
-        &mut self,
-        pipeline: &Pipeline,
-    ) -> Result<(), CommandError> {
-        if self.source.engine != Engine::MySql || pipeline.sink.setting("schema.copy") != "full" {
-            return Ok(());
-        }
-        let mut source = self.connect_source().await?;
-        let database = source.engine.quoted(&source.name);
-        let shows_triggers = |grant: &String| {
-            // A backslash escapes a wildcard in the name of a database.
-            let grant = grant.replace('\\', "");
-            let (privileges, object) = grant.split_once(" ON ").unwrap_or_default();
-            (privileges.contains("TRIGGER") || privileges.contains("ALL PRIVILEGES"))
-                && (object.starts_with("*.*") || object.starts_with(&format!("{database}.*")))
-        };
-        if !source.rows("SHOW GRANTS").await?.iter().flatten().any(shows_triggers) {
-            let user = grantee(&mut source).await?;
-            self.log.warn(&format!(
-                "the target lacks any triggers that the source has, because user {user} does not have \
-                 the TRIGGER privilege on {database} there"
-            ));
-        }
-        Ok(())
     }
 }
 

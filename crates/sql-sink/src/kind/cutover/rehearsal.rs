@@ -13,6 +13,7 @@ use highwater_verify::{
 
 use super::steps::Sessions;
 use super::{SqlCutover, marker};
+use crate::kind::access::record_privileges;
 use crate::kind::config::configure_comparison;
 
 /// The `target_table` of the rehearsal's row in `highwater_tables`, as an SQL literal.
@@ -61,7 +62,7 @@ impl RehearsalTarget for SqlCutover<'_> {
         if source.engine == Engine::MySql {
             return add_cascades(&mut source, &tables, changes).await;
         }
-        let name = pipeline.source.config["publication.name"].as_str().unwrap_or("dbz_publication");
+        let name = publication(pipeline);
         let sql = format!(
             "SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = {}",
             source.engine.literal(name)
@@ -103,8 +104,18 @@ impl RehearsalTarget for SqlCutover<'_> {
             self.check_foreign_keys(&mut sessions.target, &open.foreign_keys, false).await,
             self.refresh_statistics(&mut sessions.writer, &open.tables).await,
         ];
-        Ok(results.into_iter().filter_map(Result::err).collect())
+        let endpoints = [&self.source, &self.target];
+        for warning in record_privileges(endpoints, pipeline, &self.narrowing, false).await? {
+            self.warn_once(&warning);
+        }
+        let unlogged = self.unlogged_obstacles(pipeline, options.clone()).await?;
+        Ok(results.into_iter().filter_map(Result::err).chain(unlogged).collect())
     }
+}
+
+/// Returns the name of the publication that a PostgreSQL source reads.
+pub(super) fn publication(pipeline: &Pipeline) -> &str {
+    pipeline.source.config["publication.name"].as_str().unwrap_or("dbz_publication")
 }
 
 /// The slow work in the target that no rehearsal has done.

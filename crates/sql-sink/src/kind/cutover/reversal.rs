@@ -14,6 +14,7 @@ use highwater_verify::{CopyOptions, Database, Engine, Listed, Scope, TableName};
 use super::SqlCutover;
 use super::privileges::{freezing_postgres, grantee};
 use super::rehearsal::{lineages, own_tables};
+use crate::kind::access::role_map;
 use crate::kind::config::configure_comparison;
 use crate::kind::schema::LEVEL;
 use crate::kind::stored::forget_at;
@@ -77,12 +78,10 @@ impl ReversalTarget for SqlCutover<'_> {
         plan.source_settings.extend((!list.is_empty()).then(|| (key.to_owned(), list.into())));
         let level = Some(pipeline.sink.setting(LEVEL)).filter(|level| !level.is_empty());
         plan.sink_settings.insert(LEVEL.to_owned(), level.as_deref().unwrap_or("none").into());
-        if let Some(roles) = pipeline.sink.config[ROLE_MAP].as_str() {
-            let merged =
-                || refused("--reverse cannot tell apart the roles that were mapped to one", OMIT);
-            plan.sink_settings
-                .insert(ROLE_MAP.to_owned(), inverted(roles).ok_or_else(merged)?.into());
-        }
+        let merged =
+            || refused("--reverse cannot tell apart the roles that were mapped to one", OMIT);
+        let roles = role_map(&pipeline.sink)?.inverted().ok_or_else(merged)?;
+        plan.sink_settings.extend((!roles.is_empty()).then(|| (ROLE_MAP.to_owned(), roles.into())));
         // The old tables have the names, and perhaps the server id, by which a sink knows its source.
         plan.sink_settings.insert("source.check.enabled".to_owned(), "false".into());
         if old.engine == Engine::MySql {
@@ -211,14 +210,6 @@ async fn mysql_guard(old: &mut Database) -> Result<Vec<String>, CommandError> {
     Ok(statements)
 }
 
-/// Turns a list of `OLD=NEW` into `NEW=OLD`. Returns `None` if two roles have one new name.
-fn inverted(roles: &str) -> Option<String> {
-    let mut seen = BTreeSet::new();
-    let pairs = roles.split(',').filter_map(|item| item.split_once('='));
-    let items = pairs.map(|(old, new)| seen.insert(new.trim()).then(|| format!("{new}={old}")));
-    Some(items.collect::<Option<Vec<_>>>()?.join(","))
-}
-
 /// Returns a setting under which the copy's values are not the source's.
 fn lossy_setting(pipeline: &Pipeline) -> Option<&String> {
     let configs = [&pipeline.source.config, &pipeline.sink.config];
@@ -241,15 +232,4 @@ fn table_list(scope: Scope<'_>, tables: Vec<TableName>) -> (&'static str, String
         false => ("table.include.list", copies),
     };
     (key, names.iter().map(|name| name_pattern(&name.to_string())).collect::<Vec<_>>().join(","))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn roles_are_mapped_back_unless_they_were_merged() {
-        assert_eq!(inverted("a=x,b=y").as_deref(), Some("x=a,y=b"));
-        assert_eq!(inverted("a=x,b= x"), None);
-    }
 }

@@ -16,7 +16,7 @@ use highwater_verify::{
 };
 
 use super::privileges::grantee;
-use super::rehearsal::Unchecked;
+use super::rehearsal::{Unchecked, publication};
 use super::{SqlCutover, large_objects};
 use crate::kind::config::configure_comparison;
 use crate::kind::definitions;
@@ -73,22 +73,19 @@ impl SqlCutover<'_> {
         pipeline: &Pipeline,
         is_sink_stopped: bool,
     ) -> Result<Vec<Difference>, CommandError> {
-        if !is_sink_stopped && [self.source.engine, self.target.engine] == [Engine::MySql; 2] {
-            let sql = "SELECT VERSION() LIKE '%MariaDB%'";
-            let flavour = self.connect_source().await?.value(sql).await?;
-            if flavour != self.connect_target().await?.value(sql).await? {
-                self.log.warn(
-                    "between MySQL and MariaDB, check constraints, generation expressions, column clauses and table options are not compared",
-                );
-            }
-        }
         let mut options = self.ignored.clone();
         configure_comparison(&pipeline.sink, &mut options);
         let all = self.source_tables().await?;
         let captured = self.captured(pipeline, &all, &options).await?;
         let addresses = [self.source.address(), self.target.address()];
         let sink = Some(&pipeline.sink);
-        definitions::compare(addresses, captured.scope(), &options, sink, is_sink_stopped).await
+        let scope = captured.scope();
+        let mut found =
+            definitions::compare(addresses, scope, &options, sink, is_sink_stopped).await?;
+        // An administrator may have created the publication through which the pipeline reads.
+        let own = format!("publication {}", publication(pipeline));
+        found.retain(|difference| difference.name != own);
+        Ok(found)
     }
 
     pub(super) async fn run_steps(

@@ -1,17 +1,19 @@
 //! Copies PostgreSQL's unlogged tables during the pause, because their changes are not in the WAL.
 
+use std::collections::BTreeSet;
+
 use highwater_cdc::columns::ColumnRules;
 use highwater_cdc::schema::{ColumnSchema, LogicalType, Mask};
 use highwater_connector::{Config, Dialect};
 use highwater_control::connector::{Connector, Pipeline, is_set};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Difference, Impact, refused};
+use highwater_control::kind::{CutoverTarget as _, Difference, Impact, Marker, refused};
 use highwater_control::remedy::RETRY;
-use highwater_control::text::plain;
+use highwater_control::text::{plain, printable, shell_word};
 use highwater_database::{Fields, ReadOnlySession, WritableSession};
 use highwater_verify::{CopyOptions, Database, Engine, Error, Listed, Scope, TableName};
 
-use super::{SqlCutover, marker};
+use super::{SqlCutover, marker, unlogged_names};
 use crate::types::{ColumnType, SqlType, declare};
 
 /// The `target_table` of the list of filled copies in `highwater_tables`, as an SQL literal.
@@ -23,9 +25,8 @@ const PAGE_ROWS: usize = 500;
 /// The length of SQL text at which the collected rows are sent to the target.
 const BATCH_BYTES: usize = 1 << 20;
 
-const ALL_COLUMNS: &str = "
-    SELECT concat_ws('.', nspname, relname, attname) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
-    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped";
+/// The settings from which a rename can release a table.
+const EXCLUSIONS: [&str; 2] = ["table.exclude.list", "schema.exclude.list"];
 
 /// Lists the unlogged tables of a source.
 pub(in crate::kind) async fn tables(source: &mut Database) -> Result<Vec<TableName>, Error> {
@@ -37,6 +38,29 @@ pub(in crate::kind) async fn tables(source: &mut Database) -> Result<Vec<TableNa
                WHERE relkind = 'r' AND relpersistence = 'u' ORDER BY c.oid";
     let rows = source.rows(sql).await?.into_iter().flat_map(<[String; 2]>::try_from);
     Ok(rows.map(|[schema, table]| TableName { schema, table }).collect())
+}
+
+/// Returns a text that changes with every write to a table, and reveals none of its values.
+async fn row_versions(source: &mut Database, table: &TableName) -> Result<String, Error> {
+    let sql = format!(
+        "SELECT concat(count(*), ' ', sum(hashtextextended(xmin::text, 0))) FROM ONLY {}",
+        table.quoted(source.engine)
+    );
+    source.value(&sql).await
+}
+
+/// Lists the marker's tables that have been written, or are no longer unlogged under their names.
+pub(super) async fn written(source: &mut Database, marker: &Marker) -> Result<Vec<String>, Error> {
+    let mut suspects = marker.unlogged_tables.clone();
+    for table in tables(source).await? {
+        let name = table.to_string();
+        if let Some(copied) = suspects.get(&name)
+            && *copied == row_versions(source, &table).await?
+        {
+            suspects.remove(&name);
+        }
+    }
+    Ok(suspects.into_keys().collect())
 }
 
 /// A column whose values are copied.
@@ -91,14 +115,14 @@ struct Table {
 }
 
 impl Table {
-    /// Returns the warning for a table in which a rename may have taken a column out of a pattern.
-    fn unhidden_columns(&self) -> String {
-        let plain = self.columns.iter().filter(|column| column.mask.is_none());
-        format!(
-            "column rules do not follow renames in the unlogged table {}; copied without a mask: {}",
-            self.name,
-            plain.map(|column| &*column.name).collect::<Vec<_>>().join(", ")
-        )
+    /// Returns the name under which the operator accepts the columns that are not `proven`, if any.
+    fn unproven(&self, proven: Option<&BTreeSet<String>>) -> Option<String> {
+        // A weaker mask may have taken the place of the former rule, so masked columns count too.
+        let names = self.columns.iter().map(|column| &*column.name);
+        let names: Vec<_> =
+            names.filter(|it| proven.is_none_or(|all| !all.contains(*it))).collect();
+        let name = format!("values of {} ({})", self.name, names.join(", "));
+        (!names.is_empty()).then(|| printable(name.as_bytes()))
     }
 
     /// Returns the statement for a copy that the schema level has not created.
@@ -165,11 +189,7 @@ impl Table {
 }
 
 /// Returns a connector's column rules, unless they may miss a value that should be hidden.
-fn rules_of(
-    connector: &Connector,
-    columns: &[String],
-    table: &TableName,
-) -> Result<ColumnRules, CommandError> {
+fn rules_of(connector: &Connector, table: &TableName) -> Result<ColumnRules, CommandError> {
     let refusal = |cause: String| {
         refused(
             &format!(
@@ -193,15 +213,8 @@ fn rules_of(
             config = config.with(key, &value);
         }
     }
-    let rules = ColumnRules::read(&config)
-        .map_err(|it| refusal(format!("has a column rule that {}", it.message)))?;
-    // The connector does not follow the renames in a table that it does not capture.
-    if let Some(pattern) = rules.unmatched(columns).first() {
-        return Err(refusal(format!(
-            "hides {pattern}, which matches no column and may have been renamed"
-        )));
-    }
-    Ok(rules)
+    ColumnRules::read(&config)
+        .map_err(|it| refusal(format!("has a column rule that {}", it.message)))
 }
 
 /// Reads the columns that the rules let through, and tells the comparison to ignore the hidden ones.
@@ -265,8 +278,46 @@ async fn columns(
 }
 
 impl SqlCutover<'_> {
-    /// Records the copies as the pipeline's. Replacing rows that no earlier run wrote needs consent.
-    async fn claim_unlogged(
+    /// Fails if a rule may have hidden some of the values under another name, unless the operator consents.
+    async fn refuse_renames(
+        &mut self,
+        pipeline: &Pipeline,
+        tables: &[Table],
+    ) -> Result<(), CommandError> {
+        let mut hides_columns = !pipeline.sink.setting("field.exclude.list").is_empty();
+        let mut hides_tables = false;
+        let Some(first) = tables.first() else { return Ok(()) };
+        for connector in [&pipeline.source, &pipeline.sink] {
+            hides_columns |= !rules_of(connector, &first.name)?.is_empty();
+            hides_tables |= EXCLUSIONS.iter().any(|key| !connector.setting(key).is_empty());
+        }
+        let (mut source, mut target) = (self.connect_source().await?, self.connect_target().await?);
+        let proven =
+            unlogged_names::unchanged(&mut source, &mut target, &pipeline.sink.name).await?;
+        let doubts: Vec<_> = tables
+            .iter()
+            .filter(|table| hides_columns || hides_tables && !proven.contains_key(&table.name))
+            .filter_map(|table| table.unproven(proven.get(&table.name)))
+            .filter(|name| !self.log.accepts(name))
+            .collect();
+        if doubts.is_empty() {
+            return Ok(());
+        }
+        let what = format!(
+            "exclusions and masks do not follow renames in unlogged tables, and no record from the pipeline's creation \
+             shows that these have kept their names: {}",
+            doubts.join("; ")
+        );
+        let flags: String =
+            doubts.iter().map(|it| format!(" --accept {}", shell_word(it))).collect();
+        Err(refused(
+            &what,
+            format!("exclude what must stay hidden, then {RETRY}. To copy them, add{flags}"),
+        ))
+    }
+
+    /// Fails if the copies have rows that no earlier run wrote, unless the operator consents.
+    async fn refuse_foreign_rows(
         &mut self,
         sink: &str,
         tables: &[Table],
@@ -276,7 +327,7 @@ impl SqlCutover<'_> {
         let engine = target.engine;
         let condition = format!("target_table = {ROW} AND connector = {}", engine.literal(sink));
         let claimed = marker::read_rows::<Vec<String>>(&mut target, &condition).await?.concat();
-        let (mut names, mut filled) = (Vec::new(), Vec::new());
+        let mut filled = Vec::new();
         for Table { copy, .. } in tables {
             let name = copy.quoted(engine);
             if !claimed.contains(&name)
@@ -286,28 +337,22 @@ impl SqlCutover<'_> {
                 let what = "exist in the target, and the source's unlogged table replaces them";
                 filled.push(Difference::new(&format!("rows of {copy}"), what, Impact::Essential));
             }
-            names.push(name);
         }
-        self.log.settle(&filled)?;
-        marker::store_row(&self.target, ROW, sink, &names).await
+        self.log.settle(&filled)
     }
 
-    /// Replaces the rows in the copies of the selected unlogged tables, unless the target `is_live`.
-    /// The verification then proves that the copies are complete, and that the source has not changed.
-    pub(super) async fn copy_unlogged(
+    /// Describes the selected unlogged tables, and adds their hidden columns to `options`.
+    async fn plan_unlogged(
         &mut self,
         pipeline: &Pipeline,
         scope: Scope<'_>,
         options: &mut CopyOptions,
-        is_live: bool,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Vec<Table>, CommandError> {
         let mut source = self.connect_source().await?;
         let mut names = tables(&mut source).await?;
         names.retain(|name| scope.tables.iter().any(|table| table.name == *name));
-        let Some(first) = names.first() else { return Ok(()) };
-        let all = source.rows(ALL_COLUMNS).await?.concat();
-        let rules =
-            [rules_of(&pipeline.source, &all, first)?, rules_of(&pipeline.sink, &all, first)?];
+        let Some(first) = names.first() else { return Ok(Vec::new()) };
+        let rules = [rules_of(&pipeline.source, first)?, rules_of(&pipeline.sink, first)?];
         let existing = self.connect_target().await?.tables().await?;
         let exists = |copy: &TableName| existing.iter().any(|table| table.name == *copy);
         let mut tables = Vec::new();
@@ -323,12 +368,52 @@ impl SqlCutover<'_> {
             let columns = columns(&mut source, &name, &rules, options).await?;
             tables.extend((!columns.is_empty()).then_some(Table { name, copy, columns }));
         }
-        if is_live {
+        Ok(tables)
+    }
+
+    /// Returns the errors with which [`Self::copy_unlogged`] would refuse. Changes nothing.
+    pub(super) async fn unlogged_obstacles(
+        &mut self,
+        pipeline: &Pipeline,
+        mut options: CopyOptions,
+    ) -> Result<Vec<CommandError>, CommandError> {
+        let all = self.source_tables().await?;
+        let captured = self.captured(pipeline, &all, &options).await?;
+        let tables = match self.plan_unlogged(pipeline, captured.scope(), &mut options).await {
+            Ok(tables) if tables.is_empty() => return Ok(Vec::new()),
+            Ok(tables) => tables,
+            Err(error) => return Ok(vec![error]),
+        };
+        let existing = self.connect_target().await?.tables().await?;
+        let results = [
+            self.refuse_renames(pipeline, &tables).await,
+            self.refuse_foreign_rows(&pipeline.sink.name, &tables, &existing).await,
+        ];
+        Ok(results.into_iter().filter_map(Result::err).collect())
+    }
+
+    /// Replaces the rows in the copies of the selected unlogged tables, unless the target is live.
+    /// The verification then proves that the copies are complete, and the marker shows later writes.
+    pub(super) async fn copy_unlogged(
+        &mut self,
+        pipeline: &Pipeline,
+        scope: Scope<'_>,
+        options: &mut CopyOptions,
+        marker: &mut Marker,
+    ) -> Result<(), CommandError> {
+        let tables = self.plan_unlogged(pipeline, scope, options).await?;
+        if tables.is_empty() || marker.is_final() {
             return Ok(());
         }
-        self.claim_unlogged(&pipeline.sink.name, &tables, &existing).await?;
-        if rules.iter().any(ColumnRules::names_columns) {
-            tables.iter().for_each(|table| self.log.warn(&table.unhidden_columns()));
+        let existing = self.connect_target().await?.tables().await?;
+        let exists = |copy: &TableName| existing.iter().any(|table| table.name == *copy);
+        self.refuse_renames(pipeline, &tables).await?;
+        self.refuse_foreign_rows(&marker.sink, &tables, &existing).await?;
+        let claims: Vec<_> = tables.iter().map(|it| it.copy.quoted(self.target.engine)).collect();
+        marker::store_row(&self.target, ROW, &marker.sink, &claims).await?;
+        let mut source = self.connect_source().await?;
+        for Table { name, .. } in &tables {
+            marker.unlogged_tables.insert(name.to_string(), row_versions(&mut source, name).await?);
         }
         let (engine, mut writer) =
             (self.target.engine, self.target.connect_writable(self.timeout).await?);

@@ -1,0 +1,45 @@
+//! Replaces the advice to resume a sink, if a cut-over has stopped it. Only its target records that.
+
+use std::time::Duration;
+
+use highwater_connector::{Finding, Severity};
+use highwater_control::kind::Kinds;
+use highwater_worker::Worker;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+
+const NOT_RUNNING: &str = "CONNECTOR_NOT_RUNNING";
+
+/// The limit on asking one target. A sink that is resumed by mistake stops before it writes.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &Kinds) {
+    let mut checks = JoinSet::new();
+    for name in worker.summaries().into_iter().map(|summary| summary.name) {
+        let is_own = |it: &Finding| it.code == NOT_RUNNING && it.clone().of(&name) == *it;
+        let Some(at) = findings.iter().position(is_own) else { continue };
+        let (worker, kinds) = (worker.clone(), kinds.clone());
+        checks.spawn_blocking(move || is_cut_over(&worker, &kinds, &name)?.then_some(at));
+    }
+    while let Some(checked) = checks.join_next().await {
+        let Ok(Some(at)) = checked else { continue };
+        let note = Finding::new(
+            Severity::Note,
+            NOT_RUNNING,
+            "a cut-over has stopped the connector",
+            "applications may be using the target, so the connector must stay stopped",
+            "to remove the pipeline, repeat the cut-over's command with --finish",
+        );
+        findings[at] = note.about(findings[at].subject.clone());
+    }
+}
+
+/// Returns `None` if the connector has no target that responds. Blocks, because secrets are read from
+/// files, and the futures of a destination are not `Send`.
+fn is_cut_over(worker: &Worker, kinds: &Kinds, name: &str) -> Option<bool> {
+    let stored = worker.stored_settings(name)?.stored;
+    let kind = kinds.target_of_class(stored.get("connector.class")?)?;
+    let settings = worker.resolve_references(&stored).ok()?.settings;
+    let answer = tokio::time::timeout(TIMEOUT, kind.is_cut_over(name, &settings));
+    Handle::current().block_on(answer).ok()?.ok()
+}

@@ -1,0 +1,147 @@
+//! Compares the owners, privileges and settings of two databases, and records who could write.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use highwater_control::connector::{Connector, Pipeline, is_set};
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::CommandError;
+use highwater_control::kind::{Comparison, refused};
+use highwater_control::selection::{Narrowing, selected};
+use highwater_database::Address;
+use highwater_verify::{Cause, CopyOptions, Database, Engine, Listed, TargetNames};
+
+use super::config::configure_comparison;
+use super::document::Document;
+use super::schema::LEVEL;
+use crate::privileges::freeze::{self, Holding, Loss};
+use crate::privileges::{self, ROLE_MAP, RoleMap, Scope};
+
+/// The two databases, and the pipeline's part of them.
+pub(super) struct Sides {
+    pub(super) source: Database,
+    pub(super) target: Database,
+    pub(super) scope: Scope,
+}
+
+/// Returns true if a cut-over of the sink copies access.
+pub(super) fn is_copied([source, target]: [&Endpoint; 2], sink: &Connector) -> bool {
+    source.engine == target.engine && is_set(&sink.config, LEVEL, "full")
+}
+
+pub(super) fn role_map(sink: &Connector) -> Result<RoleMap, CommandError> {
+    let roles = RoleMap::parse(sink.config[ROLE_MAP].as_str().unwrap_or_default());
+    roles.map_err(|why| refused(&format!("{ROLE_MAP} {why}"), "correct it"))
+}
+
+const fn holdings_of(sink: &str) -> Document<'_> {
+    Document { name: "grants", sink }
+}
+
+impl Sides {
+    /// Connects to both databases, and selects no tables yet.
+    pub(super) async fn connect(
+        [source, target]: [&Address; 2],
+        timeout: Duration,
+    ) -> Result<Self, CommandError> {
+        let has_own_path = matches!(target, Address::Postgres(it) if !it.search_path.is_empty());
+        Ok(Self {
+            source: Database::connect(source, "source", timeout).await?,
+            target: Database::connect(target, "target", timeout).await?,
+            scope: Scope { has_own_path, ..Scope::default() },
+        })
+    }
+
+    pub(super) async fn select_pipeline(
+        &mut self,
+        pipeline: &Pipeline,
+        narrowing: &Narrowing,
+    ) -> Result<(), CommandError> {
+        let mut options = CopyOptions::default();
+        configure_comparison(&pipeline.sink, &mut options);
+        let format = options.base.table_format.as_deref();
+        let names = self.target.target_names(&self.source, format).await?;
+        let tables = selected(&pipeline.source.config, &self.source.tables().await?)?;
+        let names = names.folded(options.folds_names);
+        self.select(&narrowing.tables(tables), &names, Some(&pipeline.sink)).await
+    }
+
+    pub(super) async fn select(
+        &mut self,
+        tables: &[Listed],
+        names: &TargetNames,
+        sink: Option<&Connector>,
+    ) -> Result<(), CommandError> {
+        let Self { source, target, scope } = self;
+        let is_mysql = source.engine == Engine::MySql;
+        let all = source.tables().await?;
+        let own = all.iter().filter(|table| !is_mysql || table.name.schema == source.name);
+        let known: BTreeSet<_> = own.map(|table| names.of(&table.name)).collect();
+        let foreign = target.tables().await?.into_iter().map(|table| table.name).filter(|name| {
+            !known.contains(name)
+                && !name.table.starts_with("highwater_")
+                && (!is_mysql || name.schema == target.name)
+        });
+        let lineages = tables.iter().flat_map(|table| table.ancestors.iter().chain([&table.name]));
+        scope.copies = lineages.map(|name| (name.clone(), names.of(name))).collect();
+        scope.shared_schemas = foreign.map(|name| name.schema).collect();
+        scope.roles = sink.map(role_map).transpose()?.unwrap_or_default();
+        Ok(())
+    }
+
+    /// Adds the differences to the result of `highwater verify`.
+    pub(super) async fn report(&mut self, comparison: &mut Comparison) -> Result<(), CommandError> {
+        match privileges::plan(&mut self.source, &mut self.target, &self.scope).await {
+            Err(error) if error.cause == Cause::Connection => return Err(error.into()),
+            Err(error) => {
+                comparison.remarks.push(format!("access was not compared, because {}", error.what));
+            }
+            Ok(plan) => {
+                comparison.access = plan.fixes.into_iter().map(|fix| fix.difference).collect();
+                comparison.remarks.extend(plan.unread.map(|fix| fix.difference.text()));
+                comparison.remarks.extend(plan.notes);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the source's roles that can write less than the record says, if there is a record.
+    pub(super) async fn losses(&mut self, sink: &str) -> Result<Option<Vec<Loss>>, CommandError> {
+        let earlier = holdings_of(sink).read::<Vec<Holding>>(&mut self.target).await?;
+        let Some(earlier) = earlier else { return Ok(None) };
+        let present = freeze::read(&mut self.source, &self.scope).await?;
+        Ok(present.map(|present| present.losses(&earlier)))
+    }
+}
+
+/// Records the source's privileges while applications still use it. A frozen role keeps its earlier
+/// record, unless the pipeline `is_new`. Returns a warning for each other role that can write less.
+pub(super) async fn record_privileges(
+    endpoints: [&Endpoint; 2],
+    pipeline: &Pipeline,
+    narrowing: &Narrowing,
+    is_new: bool,
+) -> Result<Vec<String>, CommandError> {
+    if !is_copied(endpoints, &pipeline.sink) {
+        return Ok(Vec::new());
+    }
+    let mut sides = Sides::connect(endpoints.map(Endpoint::address), STATEMENT_TIMEOUT).await?;
+    sides.select_pipeline(pipeline, narrowing).await?;
+    let Some(mut present) = freeze::read(&mut sides.source, &sides.scope).await? else {
+        return Ok(Vec::new());
+    };
+    let document = holdings_of(&pipeline.sink.name);
+    let earlier = document.read::<Vec<Holding>>(&mut sides.target).await?.filter(|_| !is_new);
+    let mut warnings = Vec::new();
+    for loss in present.losses(earlier.as_deref().unwrap_or_default()) {
+        if loss.is_total {
+            present.holdings.extend(loss.holdings);
+        } else {
+            warnings.push(loss.warning());
+        }
+    }
+    if earlier.as_ref() != Some(&present.holdings) {
+        document.store(endpoints[1], &present.holdings).await?;
+    }
+    Ok(warnings)
+}

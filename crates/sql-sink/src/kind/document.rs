@@ -1,0 +1,67 @@
+//! Stores JSON of any size in a sink's rows of `highwater_tables`.
+
+use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
+use highwater_control::error::CommandError;
+use highwater_verify::{Database, Engine};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::stored::{TABLES, has_table};
+
+/// The size of one row's part. MySQL's `text` type holds 65,535 bytes.
+const PART_BYTES: usize = 60_000;
+
+/// The rows `=NAME.00000` and so on.
+pub(super) struct Document<'a> {
+    pub(super) name: &'static str,
+    pub(super) sink: &'a str,
+}
+
+impl Document<'_> {
+    pub(super) async fn read<T: DeserializeOwned>(
+        &self,
+        target: &mut Database,
+    ) -> Result<Option<T>, CommandError> {
+        if !has_table(target, TABLES).await? {
+            return Ok(None);
+        }
+        let sql = format!(
+            "SELECT source_name FROM {TABLES} WHERE connector = {} AND target_table LIKE '={}.%' ORDER BY target_table",
+            target.engine.literal(self.sink),
+            self.name
+        );
+        let json = target.rows(&sql).await?.concat().concat();
+        // The last parts of a longer, earlier version may follow the value.
+        Ok(T::deserialize(&mut serde_json::Deserializer::from_str(&json)).ok())
+    }
+
+    /// Replaces the document with one statement.
+    pub(super) async fn store(
+        &self,
+        target: &Endpoint,
+        value: &impl Serialize,
+    ) -> Result<(), CommandError> {
+        let engine = target.engine;
+        let json = serde_json::to_string(value).unwrap_or_default();
+        let mut rest = json.as_str();
+        let mut rows = Vec::new();
+        while !rest.is_empty() {
+            let (part, tail) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
+            let [sink, part] = [self.sink, part].map(|text| engine.literal(text));
+            rows.push(format!("({sink}, '={}.{:05}', {part}, '')", self.name, rows.len()));
+            rest = tail;
+        }
+        let otherwise = match engine {
+            Engine::Postgres => {
+                "ON CONFLICT (target_table, connector) DO UPDATE SET source_name = excluded.source_name"
+            }
+            Engine::MySql => "ON DUPLICATE KEY UPDATE source_name = VALUES(source_name)",
+        };
+        let sql = format!(
+            "INSERT INTO {TABLES} (connector, target_table, source_name, source_table) VALUES {} {otherwise}",
+            rows.join(", ")
+        );
+        target.connect_writable(STATEMENT_TIMEOUT).await?.rows(&sql).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! Recognizes a `REVOKE` that may only have stopped the applications for a cut-over.
+//!
+//! No catalog shows the purpose of a revocation. Copying a freeze locks the application out of the
+//! target, and undoing any other revocation opens the target. So the operator decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_control::kind::{Difference, Impact};
+use highwater_control::text::shell_word;
+use highwater_verify::{Database, Engine, Error};
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{self, Catalog, Grant, Object};
+use super::objects::label;
+use super::{Scope, mysql};
+
+const WRITES: [&str; 3] = ["INSERT", "UPDATE", "DELETE"];
+
+/// The privileges that admit a role to a database, a schema or a sequence.
+const ENTRY: [&str; 2] = ["CONNECT", "USAGE"];
+
+/// Something on which privileges are granted.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+pub(super) struct Subject {
+    pub(super) name: String,
+    /// Tells the object from a later one of the same name.
+    pub(super) id: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) column: String,
+}
+
+/// The privileges of one of the source's roles on one subject.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Holding {
+    /// Empty for PUBLIC.
+    pub(super) role: String,
+    pub(super) subject: Subject,
+    pub(super) is_of_rows: bool,
+    /// Whether the subject is a PostgreSQL database or schema.
+    pub(super) is_of_container: bool,
+    pub(super) privileges: BTreeSet<String>,
+}
+
+impl Holding {
+    fn has_any(&self, names: &[&str]) -> bool {
+        // MySQL's privilege can be followed by a column.
+        self.privileges.iter().any(|own| names.contains(&own.split(" (").next().unwrap_or(own)))
+    }
+
+    fn may_freeze(&self) -> bool {
+        self.writes() || self.has_any(&ENTRY)
+    }
+
+    fn writes(&self) -> bool {
+        self.is_of_rows && self.has_any(&WRITES)
+    }
+}
+
+/// The present privileges in a source.
+#[derive(Default)]
+pub(crate) struct Holdings {
+    pub(crate) holdings: Vec<Holding>,
+    pub(super) roles: BTreeSet<String>,
+    pub(super) subjects: BTreeSet<Subject>,
+}
+
+/// The privileges that were revoked from one role, which can write less since.
+pub(crate) struct Loss {
+    role: String,
+    pub(crate) holdings: Vec<Holding>,
+    /// Whether the role has lost all its writes, or the entry to a database or a schema.
+    pub(crate) is_total: bool,
+}
+
+impl Holdings {
+    pub(crate) fn losses(&self, earlier: &[Holding]) -> Vec<Loss> {
+        let present: BTreeMap<_, _> =
+            self.holdings.iter().map(|own| ((&own.role, &own.subject), &own.privileges)).collect();
+        let mut lost = BTreeMap::<&str, Vec<_>>::new();
+        for old in earlier {
+            let mut holding = old.clone();
+            let kept = present.get(&(&old.role, &old.subject));
+            holding.privileges.retain(|name| kept.is_none_or(|kept| !kept.contains(name)));
+            let exists = self.roles.contains(&old.role) && self.subjects.contains(&old.subject);
+            if exists && !holding.privileges.is_empty() {
+                lost.entry(&old.role).or_default().push(holding);
+            }
+        }
+        let mut losses = Vec::new();
+        for (role, holdings) in lost {
+            let has_lost_writes = holdings.iter().any(Holding::writes);
+            let still_writes = self.holdings.iter().any(|own| own.role == role && own.writes());
+            let is_shut_out = holdings.iter().any(|own| own.is_of_container && own.has_any(&ENTRY));
+            let is_total = has_lost_writes && !still_writes || is_shut_out;
+            if holdings.iter().any(|own| own.may_freeze() || own.has_any(&["EXECUTE"])) {
+                let role = if role.is_empty() { "PUBLIC" } else { role }.to_owned();
+                losses.push(Loss { role, holdings, is_total });
+            }
+        }
+        losses
+    }
+}
+
+impl Loss {
+    /// Returns the name with which the operator lets the role keep its privileges in the target.
+    pub(crate) fn freeze(&self) -> String {
+        format!("freeze of {}", self.role)
+    }
+
+    /// Returns the name with which the operator confirms that the revocation is permanent.
+    pub(crate) fn revocation(&self) -> String {
+        format!("revocation from {}", self.role)
+    }
+
+    /// Splits off the losses on objects that the role did not write. A freeze does not explain those.
+    pub(crate) fn split_unrelated(&mut self) -> Option<Self> {
+        let holdings: Vec<_> = self.holdings.extract_if(.., |own| !own.may_freeze()).collect();
+        (!holdings.is_empty()).then(|| Self { role: self.role.clone(), holdings, is_total: false })
+    }
+
+    fn list(&self) -> String {
+        let text = |Holding { subject, privileges, .. }: &Holding| {
+            let privileges = Vec::from_iter(privileges.iter().cloned()).join(", ");
+            match &*subject.column {
+                "" => format!("{privileges} on {}", subject.name),
+                column => format!("{privileges} ({column}) on {}", subject.name),
+            }
+        };
+        self.holdings.iter().map(text).collect::<Vec<_>>().join(" and ")
+    }
+
+    pub(crate) fn warning(&self) -> String {
+        format!("{} has lost {} in the source, and so in the target too", self.role, self.list())
+    }
+
+    /// Describes the decision that the operator must make.
+    pub(crate) fn question(&self) -> Difference {
+        let what = format!(
+            "would be copied, and stop its writes: it has lost {} (if that only froze the source, \
+             --accept {} grants them in the target instead)",
+            self.list(),
+            shell_word(&self.freeze())
+        );
+        Difference::new(&self.revocation(), what, Impact::Essential)
+    }
+
+    pub(crate) fn restoration(&self) -> String {
+        format!(
+            "{} gets back {} in the target; grant by hand what it had on any other object",
+            self.role,
+            self.list()
+        )
+    }
+}
+
+/// Reads the privileges on what is copied. Returns `None` if the user may not read them.
+pub(crate) async fn read(source: &mut Database, scope: &Scope) -> Result<Option<Holdings>, Error> {
+    match source.engine {
+        Engine::MySql => mysql::holdings(source, scope).await,
+        Engine::Postgres => Ok(Some(catalog::read(source, false, false).await?.holdings(scope))),
+    }
+}
+
+impl Object {
+    fn subject(&self, column: &str) -> Subject {
+        // A new owner takes over the privileges of the former one.
+        let id = format!("{} {}", self.oid, self.owner);
+        Subject { name: label(self), id, column: column.to_owned() }
+    }
+}
+
+impl Catalog {
+    pub(super) fn holdings(&self, scope: &Scope) -> Holdings {
+        let ordinary = self.roles.iter().filter(|(_, role)| !role.is_superuser);
+        let roles = ordinary.map(|(name, _)| name.clone()).chain([String::new()]).collect();
+        let mut result = Holdings { roles, ..Holdings::default() };
+        for object in self.objects.iter().filter(|it| !it.is_built_in && it.is_copied(scope)) {
+            let columns = object.columns.iter().map(String::as_str).chain([""]);
+            result.subjects.extend(columns.map(|column| object.subject(column)));
+            let mut lists = BTreeMap::<_, BTreeSet<_>>::new();
+            for grant in object.grants.iter().filter(|it| result.roles.contains(&it.grantee)) {
+                let list = lists.entry((&grant.grantee, &grant.column)).or_default();
+                list.insert(grant.privilege.clone());
+            }
+            result.holdings.extend(lists.into_iter().map(|((role, column), privileges)| Holding {
+                role: role.clone(),
+                subject: object.subject(column),
+                is_of_rows: object.kind == "TABLE",
+                is_of_container: matches!(&*object.kind, "DATABASE" | "SCHEMA"),
+                privileges,
+            }));
+        }
+        result
+    }
+
+    /// Adds the privileges that the source had before its freeze.
+    pub(super) fn restore(&mut self, holdings: &[Holding]) {
+        for object in &mut self.objects {
+            let Subject { name, id, .. } = object.subject("");
+            for own in holdings.iter().filter(|it| it.subject.id == id && it.subject.name == name) {
+                object.grants.extend(own.privileges.iter().map(|privilege| Grant {
+                    grantee: own.role.clone(),
+                    grantor: object.owner.clone(),
+                    privilege: privilege.clone(),
+                    column: own.subject.column.clone(),
+                    is_grantable: false,
+                }));
+            }
+        }
+    }
+}
