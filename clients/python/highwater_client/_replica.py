@@ -32,11 +32,18 @@ class Replica:
         self._selection = selection
         self._has_started = False
         self._has_caught_up = False
+        self._is_dropped = False
 
     @property
     def is_complete(self) -> bool:
         """Whether the stream has caught up once, and no snapshot of the table is running or due."""
         return self._has_caught_up and self.copy.is_complete
+
+    def is_live(self, heartbeat: Record | None) -> bool:
+        """Whether the copy is complete, and the source still delivered the table at the last heartbeat."""
+        capture = (heartbeat or {}).get("capture", {"state": "RUNNING"})
+        is_followed = capture is not None and capture["state"] == "RUNNING" and self.name not in capture.get("stale", ())
+        return self.is_complete and is_followed and not self._is_dropped
 
     def apply(self, batch: Batch, metadata: Record | None) -> bool:
         """Applies a batch, and returns whether it concerned the table. An error with the code RELOAD is not final."""
@@ -48,6 +55,7 @@ class Replica:
                 self._alter(change)
             elif change.table == self.name:
                 self._has_started |= change.operation == "SNAPSHOT_BEGIN"
+                self._is_dropped &= change.operation != "INSERT"
                 self.copy.apply(change, metadata.get("omits_nulls", False))
             elif change.table == self._selection.table and change.operation == "INSERT":
                 # Marks do not show that the name is in use: a renamed table's old name gets an empty snapshot.
@@ -68,6 +76,7 @@ class Replica:
         if "table_dropped" in actions:
             if schema.table == self.name and not change.record["schema_change"].get("is_displaced"):
                 self.copy.clear()
+                self._is_dropped = True
             return
         if actions.get("table_renamed", {}).get("from") == self.name:
             self.name = schema.table
@@ -76,6 +85,7 @@ class Replica:
         elif schema.table != self.name or "table_renamed" in actions or "table_replaced" in actions:
             raise self._replaced(schema.table)
         self._has_started |= "table_created" in actions
+        self._is_dropped = False
         self.copy.reshape([Column(column.name, column.id, column.key) for column in schema.columns])
 
     def _replaced(self, name: str) -> Error:

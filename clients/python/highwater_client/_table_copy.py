@@ -1,8 +1,11 @@
 """Applies changes to the rows of one table."""
 
+from base64 import b64encode
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass
+from itertools import product
 from types import MappingProxyType
+from uuid import UUID
 
 from .change import Cell, Change, Missing
 from .errors import Error
@@ -110,6 +113,23 @@ class TableCopy:
     def clear(self) -> None:
         """Removes all rows."""
         self.rows, self.partial, self._unconfirmed = {}, set(), set()
+
+
+def find_row(rows: Mapping[Hashable, Row], key: Hashable) -> Row:
+    """Returns the row with this key, in which a UUID stands for its text. Raises KeyError if there is none."""
+    if key in rows:
+        return rows[key]
+    for spelled in product(*map(_spellings, key)) if isinstance(key, tuple) else _spellings(key):
+        if spelled in rows:
+            return rows[spelled]
+    raise KeyError(key)
+
+
+def _spellings(part: Hashable) -> list[Hashable]:
+    if not isinstance(part, UUID):
+        return [part]
+    # SQL Server writes upper case. Databases without the type store 32 digits or 16 bytes.
+    return [str(part), str(part).upper(), part.hex, part.hex.upper(), b64encode(part.bytes).decode(), rf"\x{part.hex}"]
 
 
 def unsupported(what: str) -> Error:

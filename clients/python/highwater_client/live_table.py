@@ -9,7 +9,7 @@ from threading import Lock, Thread
 from typing import Self
 
 from ._replica import RELOAD, Replica, Selection
-from ._table_copy import Row, RowFilter
+from ._table_copy import Row, RowFilter, find_row
 from .async_consumer import AsyncConsumer
 from .errors import Error
 from .memory import MemoryStore
@@ -57,13 +57,13 @@ class LiveTable(Mapping[Hashable, Row]):
 
     @property
     def is_live(self) -> bool:
-        """Whether the table is connected and no snapshot is in progress. Otherwise reads return the last known rows."""
+        """Whether the rows are complete and follow the source. Otherwise reads return the last known rows."""
         with self._lock:
-            return self._error is None and self.status.connected and self._receiving.is_complete
+            return self._error is None and self.status.connected and self._receiving.is_live(self.status.heartbeat)
 
     def __getitem__(self, key: Hashable) -> Row:
         with self._lock:
-            return self._rows()[key]
+            return find_row(self._rows(), key)
 
     def __len__(self) -> int:
         with self._lock:

@@ -53,9 +53,9 @@ export abstract class BaseLiveTable implements Iterable<Row> {
     return this.#consumer.status;
   }
 
-  /** Whether the table is connected and no snapshot is in progress. Otherwise reads return the last known rows. */
+  /** Whether the rows are complete and follow the source. Otherwise reads return the last known rows. */
   get isLive(): boolean {
-    return this.status.connected && this.#receiving.isComplete;
+    return !this.#error && this.status.connected && this.#receiving.isLive(this.status.heartbeat);
   }
 
   get size(): number {

@@ -21,6 +21,7 @@ export class Replica {
   readonly copy: TableCopy;
   #hasStarted = false;
   #hasCaughtUp = false;
+  #isDropped = false;
 
   constructor(
     private readonly selection: Selection,
@@ -34,6 +35,14 @@ export class Replica {
     return this.#hasCaughtUp && this.copy.isComplete;
   }
 
+  /** Whether the copy is complete, and the source still delivered the table at the last heartbeat. */
+  isLive(heartbeat: JsonObject | undefined): boolean {
+    const capture = heartbeat?.capture;
+    const isRunning = capture === undefined || textOf(capture, "state") === "RUNNING";
+    const isStale = [member(capture, "stale")].flat().includes(this.name);
+    return this.isComplete && isRunning && !isStale && !this.#isDropped;
+  }
+
   /** Applies a batch, and returns whether it concerned the table. An error with the code RELOAD is not final. */
   apply(batch: Batch, metadata: JsonObject | undefined): boolean {
     if (!metadata) throw unsupported("the stream sends no STREAM_METADATA; use a stream with the default encoding");
@@ -44,6 +53,7 @@ export class Replica {
         this.#alter(change);
       } else if (table === this.name) {
         this.#hasStarted ||= operation === "SNAPSHOT_BEGIN";
+        this.#isDropped &&= operation !== "INSERT";
         this.copy.apply(change, metadata.omits_nulls === true);
       } else if (table === this.selection.table && operation === "INSERT") {
         // Marks do not show that the name is in use: a renamed table's old name gets an empty snapshot.
@@ -66,13 +76,17 @@ export class Replica {
     const actions = Object.fromEntries(schema.actions.map((step) => [step.action, step.details]));
     this.#checkPartition(change, actions);
     if (actions.table_dropped) {
-      if (table === this.name && !member(change.record.schema_change, "is_displaced")) this.copy.clear();
+      if (table === this.name && !member(change.record.schema_change, "is_displaced")) {
+        this.copy.clear();
+        this.#isDropped = true;
+      }
       return;
     }
     if (actions.table_renamed?.from === this.name) this.name = table;
     else if (table !== this.name && table !== this.selection.table) return;
     else if (table !== this.name || actions.table_renamed || actions.table_replaced) throw this.#replaced(table);
     this.#hasStarted ||= "table_created" in actions;
+    this.#isDropped = false;
     this.copy.reshape(schema.columns);
   }
 

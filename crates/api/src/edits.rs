@@ -13,6 +13,9 @@ pub struct EditQuery {
     /// Whether to contact the source or target with the new configuration.
     #[serde(default, deserialize_with = "crate::scalar::truth")]
     pub connect: bool,
+    /// Whether a new rule that cannot work as written is a problem, and not only a warning.
+    #[serde(default, deserialize_with = "crate::scalar::truth")]
+    pub strict: bool,
     /// The revision that the configuration must still have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,

@@ -46,6 +46,7 @@ pub mod defaults;
 pub mod direct;
 pub mod encode;
 pub mod filter;
+pub mod generated;
 pub mod repair;
 pub mod route;
 pub mod rules;

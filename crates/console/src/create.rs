@@ -122,7 +122,7 @@ async fn check_and_create(visit: &Visit) -> Result<Outcome, Failure> {
         let what = format!("line {line} of the other settings is not KEY=VALUE");
         visit.fail(StatusCode::BAD_REQUEST, "REQUEST_INVALID", &what, "correct or remove the line")
     })?;
-    let path = format!("{}/validate?connect=true", plugin_path(visit));
+    let path = format!("{}/validate?connect=true&strict=true", plugin_path(visit));
     let checked = visit.call(Method::PUT, &path, Some(config.clone().into())).await?;
     let mut problems: Vec<_> = items(&checked["configs"])
         .iter()

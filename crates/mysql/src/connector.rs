@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::encode::Format;
+use highwater_cdc::rules::SourceCatalog;
 use highwater_cdc::source::{DatabaseConnector, DatabasePlugin, Output};
 use highwater_cdc::task::request::Arguments;
 use highwater_connector::{
@@ -13,6 +14,7 @@ use highwater_connector::{
 };
 
 use crate::error::Result;
+use crate::monitor::rule_catalog;
 use crate::name::TableName;
 use crate::offset::Offset;
 use crate::output::SOURCE_FIELDS;
@@ -66,6 +68,10 @@ impl DatabasePlugin for MySqlSource {
 
     async fn resolve_request(settings: Settings, arguments: &Arguments) -> Result<Vec<TableName>> {
         request::resolve(&settings, arguments).await
+    }
+
+    async fn rule_catalog(settings: Settings) -> Result<Option<SourceCatalog>> {
+        rule_catalog::read(&settings).await.map(Some)
     }
 
     async fn examine(

@@ -162,6 +162,9 @@ impl SourceConnector for PostgresConnector {
         if name == highwater_cdc::rules::OLD_VALUES_REPORT {
             return old_values::report(&Settings::new(config)?).await.map(Some);
         }
+        if name == highwater_cdc::rules::CATALOG_REPORT {
+            return old_values::rule_catalog(&Settings::new(config)?).await.map(Some);
+        }
         if name != "snapshot" && name != highwater_cdc::baseline::REPORT {
             return Ok(None);
         }

@@ -13,6 +13,7 @@ use crate::registry::store;
 use crate::registry::{Checker, Registry, Stream};
 use crate::source::log::{Log, TopicPartition};
 use crate::source::schema_cache::SchemaCache;
+use crate::source::stale_tables::StaleCache;
 
 /// The state shared by all handlers and connections.
 pub(crate) struct Service {
@@ -28,6 +29,7 @@ pub(crate) struct Service {
     pub(crate) refreshing: Mutex<()>,
     /// The lock that is held during a preview, so that one runs at a time.
     pub(crate) previews: Mutex<LastPreview>,
+    pub(crate) stale_tables: StaleCache,
     pub(crate) leases: Leases,
     pub(crate) schemas: Arc<SchemaCache>,
 }

@@ -87,6 +87,7 @@ impl Streams {
             changing,
             scans,
             refreshing: Mutex::default(),
+            stale_tables: Default::default(),
             previews: Mutex::default(),
             leases,
             schemas,

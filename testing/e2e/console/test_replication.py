@@ -192,6 +192,7 @@ class OtherSinks(TargetTest):
         cls.receiver = cls.enterClassContext(Receiver())
         cls.settings = f'worker.allowed_urls = ["{cls.receiver.origin}"]'
         cls.users = {"dora": "--grant 'describe connector hook'", "sam": "--grant 'describe connector *'"}
+        cls.users["viewer"] = "--role view"
         super().setUpClass()
 
     def test_a_webhook_shows_its_origin_and_the_tables_that_its_rules_select(self):
@@ -212,6 +213,14 @@ class OtherSinks(TargetTest):
         expect(page.locator("#verify")).to_have_count(0)
         self.assertNotIn("s3cret", page.content() + json.dumps(self.target("hook")))
         self.assert_accessible(page)
+
+        private, login = "s3cret|objectNames", {"Authorization": f"Bearer {self.server.tokens['viewer']}"}
+        self.assertEqual(self.server.rest("GET", "/connectors/hook/config")["http.rules"], config["http.rules"])
+        paths = ["?expand=info", "/hook", "/hook/config", "/hook/tasks"]
+        shown = [self.server.request("GET", f"/connectors{path}", None, login).body for path in paths]
+        for text in [*shown, self.open("connectors/hook/configuration", user="viewer").content()]:
+            self.assertIn(f"{self.receiver.origin} [hidden]", text)
+            self.assertNotRegex(text, private)
 
         for user, tables in (("sam", 2), ("dora", 0)):
             page = self.open("connectors/hook/target", user=user)

@@ -65,6 +65,10 @@ class StreamEditor(ConsoleTest):
         press(page, "Create the stream")
         expect(page.locator("main")).to_contain_text("is not a valid stream name")
         page.get_by_label("Name").fill("eu")
+        rule.get_by_label("Where column").fill("ntoe")
+        press(page, "Create the stream")
+        expect(page.locator("main")).to_contain_text("did you mean note?")
+        rule.get_by_label("Where column").fill("note")
         press(page, "Create the stream")
         expect(page.locator("#notice")).to_have_text("The stream was created.")
 

@@ -56,9 +56,9 @@ class Scripts:
 
         return wait_until("the table has applied the records", state)
 
-    def send(self, *records):
+    def send(self, *records, **status):
         pos = uuid.uuid4().hex
-        self.messages.put([*records, heartbeat(pos=pos)])
+        self.messages.put([*records, heartbeat(pos=pos, **status)])
         return self.state_at(pos)
 
     def values(self, *records):
@@ -73,6 +73,17 @@ class Scripts:
         state = self.send(described("id", "w"), insert(id=1, w="e"), END)
         self.assertCountEqual(state["rows"], [{"id": 1, "w": "e"}, {"id": 4, "w": "d"}])
         self.assertEqual((state["is_live"], state["calls"]), (True, 4))
+
+    def test_it_is_live_only_while_the_source_delivers_its_table(self):
+        self.open()
+        running = {"state": "RUNNING", "stale": ["other"]}
+        self.assertTrue(self.send(*FIRST, capture=running)["is_live"])
+        for capture in (running | {"stale": ["t"]}, {"state": "FAILED"}, None):
+            state = self.send(capture=capture)
+            self.assertEqual((state["is_live"], len(state["rows"])), (False, 2), capture)
+        for action, is_live in ("table_dropped", False), ("table_created", True):
+            schema = {"table": "t", "version": 2, "columns": [], "actions": [{"action": action}]}
+            self.assertEqual(self.send(change("p", op_type="DDL", schema_change=schema))["is_live"], is_live)
 
     def test_partial_images_keep_the_other_values(self):
         self.open()
@@ -143,6 +154,15 @@ class LifeCycle(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(table, {1: {"id": 1, "v": "a"}, 2: {"id": 2, "v": "b"}})
         self.assertTrue(closed.wait(TIMEOUT))
         self.assertRaisesRegex(Error, "table_closed", table.get, 1)
+
+    async def test_a_uuid_finds_its_row_in_each_spelling(self):
+        key = uuid.UUID("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11")
+        for text in (str(key), str(key).upper(), key.hex, "oO68mZwLTvi7bWu5vTgKEQ=="):
+            for names, wanted in (["id"], key), (["id", "v"], (key, 1)):
+                records = [METADATA, described("id", "v", key=names), BEGIN, insert(id=text, v=1), END]
+                async with LiveTable(self.options([[*records, heartbeat(pos="1")], list]), "t") as table:
+                    self.assertEqual(table.get(wanted), {"id": text, "v": 1})
+                    self.assertNotIn(uuid.UUID(int=1), table)
 
     async def test_a_key_error_in_a_callback_is_not_a_missing_row(self):
         table = LiveTable(self.options([FIRST, list]), "t", where=lambda row: row["typo"])

@@ -142,6 +142,7 @@ class LiveTables(Library):
         self.shop.sql("ALTER TABLE items SET SCHEMA uncaptured;")
         await_barrier(self.shop.server, "shop")
         wait_until("the tables are empty", lambda: all(table.ask("next")["rows"] == [] for table in tables))
+        wait_until("they are not live", lambda: not any(table.ask("next")["is_live"] for table in tables))
 
     def open(self, name, **options):
         return [

@@ -17,6 +17,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_connector::ConnectorError;
 
+use crate::rules::SourceCatalog;
+
 pub use filter::Filter;
 pub use index::{SnapshotIndex, Start};
 pub use source_tables::{Ancestors, Missing, REPORT, ReadState, SourceTables, plan, request};
@@ -71,5 +73,16 @@ pub trait Baselines: Send + Sync {
     /// When the log cannot be read.
     async fn hidden_before(&self, _topic: &str) -> Result<i64, ConnectorError> {
         Ok(0)
+    }
+
+    /// Returns the tables whose snapshot and later changes do not give their current rows, because
+    /// they are stale or no longer captured.
+    async fn stale_tables(&self, _topic: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Reads the catalog of the topic's source. Returns `None` if the source does not answer.
+    async fn catalog(&self, _topic: &str) -> Option<SourceCatalog> {
+        Some(SourceCatalog::default())
     }
 }

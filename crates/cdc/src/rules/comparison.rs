@@ -1,51 +1,114 @@
-//! Compares a column's value with a rule's operand, without rounding.
+//! Compares a column's value with a rule's operand, as the database does.
 
 use std::cmp::Ordering;
-use std::sync::LazyLock;
 
-use regex::Regex;
+use highwater_connector::Column;
 use serde_json::Value;
+use uuid::Uuid;
 
-use super::value_type::ValueType;
-use crate::encode::temporal;
+use super::times::{instant, time_of_day};
+use super::value_type::{Family, ValueType, type_name};
 
-/// Bounds every field, so that the arithmetic on a time cannot overflow.
-static CLOCK: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r"(?-u)^\d{2,3}:[0-5]\d:[0-5]\d(\.\d{1,9})?([+-]\d\d(:\d\d){0,2})?$").ok()
-});
-
-/// The length of `5874897-12-31`, the latest date of any source.
-const MAX_DATE_LENGTH: usize = 13;
-
-/// Orders `value` relative to `operand`. Returns `None` if they cannot be compared.
-pub(super) fn order(kind: ValueType, value: &Value, operand: &Value) -> Option<Ordering> {
-    let (left, right) = (text(value)?, text(operand)?);
-    let numbers = || Some(Decimal::parse(left)?.compare(&Decimal::parse(right)?));
-    match kind {
-        _ if value.is_number() => numbers(),
-        ValueType::Number | ValueType::Decimal => numbers(),
-        ValueType::Timestamp => Some(timestamp(left)?.cmp(&timestamp(right)?)),
-        ValueType::Time => Some(clock(left)?.cmp(&clock(right)?)),
-        ValueType::Boolean => Some(left.parse::<bool>().ok()?.cmp(&right.parse().ok()?)),
-        _ if operand.is_number() => numbers(),
-        ValueType::Text => Some(left.cmp(right)),
-        ValueType::PaddedText => Some(left.trim_end_matches(' ').cmp(right.trim_end_matches(' '))),
-        ValueType::Json | ValueType::Other => None,
-    }
+/// The way in which a column's values are compared.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Comparison {
+    Boolean,
+    /// An integer or a decimal.
+    Exact,
+    Float,
+    /// MySQL's `BIT`, a number that records carry in binary digits.
+    Bits,
+    Timestamp,
+    Time,
+    Uuid,
+    Text,
+    /// Text whose trailing spaces do not count.
+    PaddedText,
+    /// PostgreSQL's `citext`.
+    CaselessText,
+    /// A type of which only the text is known, such as an enumeration or an array.
+    Opaque,
 }
 
-/// Tests two values for equality. Returns `None` if they cannot be compared.
-pub(super) fn equal(kind: ValueType, value: &Value, operand: &Value) -> Option<bool> {
-    match (order(kind, value, operand), kind) {
-        (Some(order), _) => Some(order.is_eq()),
-        (None, ValueType::Text | ValueType::PaddedText | ValueType::Json | ValueType::Other) => {
-            Some(text(value)? == text(operand)?)
+impl Comparison {
+    pub(super) fn of(column: &Column) -> Self {
+        let name = type_name(&column.source_type);
+        match (ValueType::of(&column.source_type), name.as_str()) {
+            _ if column.source_type.ends_with("[]") => Self::Opaque,
+            _ if column.json_type == "boolean" => Self::Boolean,
+            (_, "float") if Family::of(column) == Family::Oracle => Self::Exact,
+            (_, "real" | "float" | "double" | "binary_float" | "binary_double") => Self::Float,
+            (_, "bit") if Family::of(column) == Family::Collated => Self::Bits,
+            (_, "uuid" | "uniqueidentifier") => Self::Uuid,
+            (_, "citext") => Self::CaselessText,
+            (ValueType::Boolean, _) => Self::Boolean,
+            (ValueType::Number | ValueType::Decimal, _) => Self::Exact,
+            (ValueType::Timestamp, _) => Self::Timestamp,
+            (ValueType::Time, _) => Self::Time,
+            _ if column.json_type == "number" => Self::Exact,
+            (ValueType::Text, _) | (_, "name") => Self::Text,
+            (ValueType::PaddedText, _) | (_, "bpchar") => Self::PaddedText,
+            (ValueType::Json | ValueType::Other, _) => Self::Opaque,
         }
-        (None, _) => None,
+    }
+
+    /// Returns true if two values with the same text are equal, even where they have no order.
+    pub(super) const fn is_textual(self) -> bool {
+        matches!(self, Self::Text | Self::PaddedText | Self::CaselessText | Self::Opaque)
+    }
+
+    /// Orders `value` relative to `operand`. Returns `None` if they cannot be compared.
+    pub(super) fn order(self, value: &Value, operand: &Value) -> Option<Ordering> {
+        let (left, right) = (text(value)?, text(operand)?);
+        // MySQL's TRUE is the number 1.
+        let number = operand.as_bool().map_or(right, |flag| if flag { "1" } else { "0" });
+        let numbers = |left: &str| Some(Decimal::parse(left)?.compare(&Decimal::parse(number)?));
+        match self {
+            Self::Float => Some(floats(left.parse().ok()?, number.parse().ok()?)),
+            _ if value.is_number() => numbers(left),
+            Self::Exact => numbers(left),
+            Self::Bits if operand.is_string() => None,
+            Self::Bits => numbers(&u64::from_str_radix(left, 2).ok()?.to_string()),
+            Self::Timestamp => Some(instant(left)?.cmp(&instant(right)?)),
+            Self::Time => Some(time_of_day(left)?.cmp(&time_of_day(right)?)),
+            Self::Boolean => Some(truth(left)?.cmp(&truth(right)?)),
+            _ if operand.is_number() => numbers(left),
+            Self::Uuid => match (Uuid::try_parse(left), Uuid::try_parse(right)) {
+                (Ok(left), Ok(right)) => Some(left.cmp(&right)),
+                _ => Some(left.cmp(right)),
+            },
+            Self::Text => Some(left.cmp(right)),
+            Self::PaddedText => Some(left.trim_end_matches(' ').cmp(right.trim_end_matches(' '))),
+            Self::CaselessText => Some(left.to_lowercase().cmp(&right.to_lowercase())),
+            Self::Opaque => None,
+        }
+    }
+
+    /// Tests two values for equality. Returns `None` if they cannot be compared.
+    pub(super) fn equal(self, value: &Value, operand: &Value) -> Option<bool> {
+        match self.order(value, operand) {
+            None if self.is_textual() || matches!(self, Self::Bits | Self::Uuid) => {
+                Some(text(value)? == text(operand)?)
+            }
+            order => order.map(Ordering::is_eq),
+        }
     }
 }
 
-fn text(value: &Value) -> Option<&str> {
+/// Orders two numbers as PostgreSQL does, where NaN equals itself and exceeds all others.
+fn floats(left: f64, right: f64) -> Ordering {
+    left.partial_cmp(&right).unwrap_or_else(|| left.is_nan().cmp(&right.is_nan()))
+}
+
+fn truth(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
+        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+pub(super) fn text(value: &Value) -> Option<&str> {
     match value {
         Value::String(text) => Some(text),
         Value::Number(number) => Some(number.as_str()),
@@ -93,32 +156,4 @@ impl Decimal {
             _ => magnitude.reverse(),
         })
     }
-}
-
-/// Parses a date or timestamp in SQL or RFC 3339 form into nanoseconds since 1970.
-pub(super) fn timestamp(text: &str) -> Option<i128> {
-    match text {
-        "infinity" => return Some(i128::MAX),
-        "-infinity" => return Some(i128::MIN),
-        _ => {}
-    }
-    let (text, era) = text.strip_suffix(" BC").map_or((text, ""), |rest| (rest, " BC"));
-    // The time mode `isostring` also ends a date with Z.
-    let text = text.strip_suffix('Z').unwrap_or(text);
-    let (date, time) = text.split_once([' ', 'T']).unwrap_or((text, "00:00:00"));
-    if date.len() > MAX_DATE_LENGTH {
-        return None;
-    }
-    Some(temporal::date(&[date, era].concat())? * temporal::DAY * 1_000 + clock(time)?)
-}
-
-/// Parses a time into nanoseconds since midnight, and subtracts its UTC offset.
-pub(super) fn clock(text: &str) -> Option<i128> {
-    let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-    let text = text.strip_suffix('Z').unwrap_or(text);
-    if !CLOCK.as_ref()?.is_match(text) {
-        return None;
-    }
-    let (micros, offset) = temporal::zoned_time(text)?;
-    Some(sign * ((micros - offset) * 1_000 + temporal::nanos(text)))
 }

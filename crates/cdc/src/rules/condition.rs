@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::comparison::{equal, order};
+use super::comparison::Comparison;
 use super::fields::{Fields, MAX_LIST_ITEMS, list};
 use super::lineage::Aliases;
-use super::value_type::ValueType;
 use crate::decode::{ChangeEvent, Image, Operation};
 
 /// The result of testing a record against a filter, where missing data can make the result unknown.
@@ -75,10 +74,10 @@ impl Operator {
         }
     }
 
-    fn test(self, kind: ValueType, value: &Value, operand: &Value) -> Match {
+    fn test(self, kind: Comparison, value: &Value, operand: &Value) -> Match {
         let known = |holds: Option<bool>| holds.map_or(Match::Perhaps, Match::from);
-        let ordered = |holds: fn(Ordering) -> bool| known(order(kind, value, operand).map(holds));
-        let equalities = members(operand).iter().map(|member| equal(kind, value, member));
+        let ordered = |holds: fn(Ordering) -> bool| known(kind.order(value, operand).map(holds));
+        let equalities = members(operand).iter().map(|member| kind.equal(value, member));
         match self {
             Self::IsNull => (*operand == value.is_null()).into(),
             // As in SQL, NULL satisfies no comparison.
@@ -140,7 +139,7 @@ impl Condition {
         Self(tests)
     }
 
-    fn test(&self, kind: ValueType, json: Option<&str>) -> Match {
+    fn test(&self, kind: Comparison, json: Option<&str>) -> Match {
         let Some(value) = json.and_then(|json| serde_json::from_str(json).ok()) else {
             return Match::Perhaps;
         };
@@ -153,19 +152,23 @@ impl Condition {
         self.0.keys().any(|operator| *operator != Operator::IsNull)
     }
 
-    /// Returns true if every operand can be compared with values of this type.
-    pub(super) fn can_compare(&self, kind: ValueType) -> bool {
-        let sample = Value::from(match kind {
-            ValueType::Boolean => "true",
-            ValueType::Timestamp => "1970-01-01",
-            ValueType::Time => "00:00:00",
-            _ => "0",
-        });
-        self.0.iter().all(|(operator, operand)| {
-            let mut members = members(operand).iter();
-            members.all(|member| operator.test(kind, &sample, member) != Match::Perhaps)
+    /// Returns each value with which the column is compared.
+    pub(super) fn operands(&self) -> impl Iterator<Item = Operand<'_>> {
+        let comparisons = self.0.iter().filter(|(operator, _)| **operator != Operator::IsNull);
+        comparisons.flat_map(|(operator, operand)| {
+            let is_bound =
+                matches!(operator, Operator::Lt | Operator::Lte | Operator::Gt | Operator::Gte);
+            members(operand).iter().map(move |value| Operand { value, is_bound })
         })
     }
+}
+
+/// One value in a test.
+#[derive(Clone, Copy)]
+pub(super) struct Operand<'a> {
+    pub(super) value: &'a Value,
+    /// Whether the test needs the type's order, and not only its equality.
+    pub(super) is_bound: bool,
 }
 
 /// The old and new values of a record's columns, as far as the record proves them.
@@ -216,8 +219,7 @@ impl<'a> RowValues<'a> {
             let results = conditions.iter().map(|(column, condition)| {
                 let name = self.current_name(column);
                 let column = self.aliases.and_then(|aliases| aliases.column(name));
-                let kind =
-                    column.map_or(ValueType::Text, |column| ValueType::of(&column.source_type));
+                let kind = column.map_or(Comparison::Text, Comparison::of);
                 condition.test(kind, value(self, name))
             });
             results.min().unwrap_or(Match::Yes)

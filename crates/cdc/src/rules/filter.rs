@@ -51,7 +51,7 @@ pub(super) struct Filter {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     operation_types: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    column_values: BTreeMap<String, Vec<Value>>,
+    pub(super) column_values: BTreeMap<String, Vec<Value>>,
     #[serde(rename = "where", skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) conditions: Conditions,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -96,24 +96,38 @@ impl Rules {
         })
     }
 
+    /// Returns the filters, each with its rule's number.
+    pub(super) fn filters(&self) -> impl Iterator<Item = (usize, &Filter)> {
+        (1..).zip(self.0.iter().map(|rule| &rule.filter))
+    }
+
+    /// Returns false if the rules keep all of a table's records back, by its name alone.
+    pub(super) fn may_deliver(&self, table: &DescribedTable) -> bool {
+        let filters = |action| {
+            self.0.iter().filter(move |rule| rule.action == action).map(|rule| &rule.filter)
+        };
+        let takes_all = |it: &&Filter| !it.tests_columns() && it.operation_types.is_empty();
+        filters(Action::Include).map(|filter| filter.applies_to(table)).max() != Some(false)
+            && !filters(Action::Exclude).filter(takes_all).any(|filter| filter.applies_to(table))
+    }
+
     /// Returns the filters that apply to a table, each with its rule's number.
     pub(super) fn filters_of<'a>(
         &'a self,
         table: &'a str,
         aliases: &'a Aliases,
     ) -> impl Iterator<Item = (usize, &'a Filter)> {
-        let filters = (1..).zip(self.0.iter().map(|rule| &rule.filter));
-        filters.filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == Match::Yes)
+        self.filters()
+            .filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == Match::Yes)
     }
 
-    /// Returns the columns of a table that a `where` or `changedColumns` member tests.
+    /// Returns the columns of a table that a rule tests.
     pub fn compared_columns<'a>(
         &'a self,
         table: &'a str,
         aliases: &'a Aliases,
     ) -> impl Iterator<Item = &'a str> {
-        let names =
-            self.filters_of(table, aliases).flat_map(|(_, filter)| filter.compared_columns());
+        let names = self.filters_of(table, aliases).flat_map(|(_, filter)| filter.columns());
         names.filter_map(|name| Some(aliases.column(aliases.current_name(name))?.name.as_str()))
     }
 
@@ -151,11 +165,7 @@ impl Rules {
                     )
                 }));
             }
-            let named = || {
-                tables.iter().filter(|table| {
-                    filter.names(Some(&table.description.table), Some(&table.aliases)) == Match::Yes
-                })
-            };
+            let named = || tables.iter().filter(|table| filter.applies_to(table));
             let is_unknown = |name: &&String| {
                 !named()
                     .flat_map(|table| &table.description.columns)
@@ -224,7 +234,7 @@ impl Rules {
 }
 
 /// Returns the newest version of each table that has an id and was not dropped.
-fn existing(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
+pub(super) fn existing(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut newest = BTreeMap::<&str, &DescribedTable>::new();
     for table in tables {
         let Some(id) = &table.description.identity.id else { continue };
@@ -394,6 +404,10 @@ impl Filter {
             }
         }
         lost
+    }
+
+    pub(super) fn applies_to(&self, table: &DescribedTable) -> bool {
+        self.names(Some(&table.description.table), Some(&table.aliases)) == Match::Yes
     }
 
     fn names(&self, table: Option<&str>, aliases: Option<&Aliases>) -> Match {

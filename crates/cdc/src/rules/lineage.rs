@@ -15,6 +15,7 @@ use highwater_connector::{Column, TableDescription, TableKey};
 
 use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
+use crate::generated::{self, Inputs};
 
 /// The cache key that is used instead of a table name for tombstone records, because a tombstone
 /// may not name its table.
@@ -49,7 +50,7 @@ pub struct Aliases {
     /// matched against these names.
     pub tables: Names,
     /// Maps each column's name to the names that the column had or may have had in other table
-    /// versions.
+    /// versions. A generated column also has the names of the columns that it reads.
     ///
     /// Masks match these names too, so a renamed column stays masked.
     pub columns: BTreeMap<String, Names>,
@@ -61,6 +62,10 @@ impl Aliases {
     /// Returns this version's name for the column that a rule calls `column`.
     pub(super) fn current_name<'a>(&'a self, column: &'a str) -> &'a str {
         self.renamed.get(column).map_or(column, String::as_str)
+    }
+
+    pub(super) fn is_generated(&self, column: &str) -> bool {
+        self.description.as_ref().is_some_and(|table| generated::is_generated(table, column))
     }
 
     /// Returns the column that has this name in this version.
@@ -163,6 +168,7 @@ impl Lineage {
                 .flatten()
                 .for_each(|other| version.inherit(other, Relation::SameTree));
         }
+        version.inherit_inputs();
 
         let version = Arc::new(version);
         if let Some(id) = identity.id {
@@ -266,6 +272,13 @@ impl Lineage {
         let newest =
             identified.and_then(|table| self.newest_by_id.get(table.identity.id.as_ref()?));
         aliases.tables.extend(newest.iter().flat_map(|newest| newest.tables.clone()));
+        // Earlier releases stored no inputs, so only a later version may show that a column has any.
+        let inputs = newest.map(|newest| Inputs::of(&newest.description)).unwrap_or_default();
+        if !inputs.are_in(description) {
+            let notes = inputs.with(description).notes();
+            aliases.description =
+                Some(Arc::new(TableDescription { notes, ..(**description).clone() }));
+        }
         let is_listed = |name: &str| description.columns.iter().any(|other| other.name == name);
         for (column, former) in version.each_column().filter(|(column, _)| is_listed(&column.name))
         {
@@ -338,6 +351,19 @@ impl Version {
 
     fn each_column(&self) -> impl Iterator<Item = (&Column, &FormerNames)> {
         self.columns.iter().zip(&self.former)
+    }
+
+    /// Gives each generated column the names of the columns that it reads.
+    fn inherit_inputs(&mut self) {
+        let inputs = Inputs::of(&self.description);
+        for (index, column) in self.columns.iter().enumerate() {
+            let ids = column.id.iter().flat_map(|id| inputs.read_by(id));
+            let read =
+                ids.filter_map(|id| self.each_column().find(|(it, _)| it.id.as_ref() == Some(id)));
+            let names: Names =
+                read.flat_map(|(input, former)| former.all().chain([input.name.clone()])).collect();
+            self.former[index].possible.extend(names);
+        }
     }
 
     /// Copies former table and column names from the `earlier` table version into this one.

@@ -17,6 +17,18 @@ pub(super) const SO_FAR: &str = "that the source has delivered so far";
 /// Maximum number of table names listed in a warning.
 const NAMED: usize = 5;
 
+/// The mask of a column that is generated from a masked one. Its last characters can be any part
+/// of the masked value, so it keeps none.
+static WHOLE: Mask =
+    Mask { table: String::new(), column: String::new(), keep_last: 0, remove: false };
+
+/// Lists the first few of some names for a warning. Returns `None` if there are none.
+pub(super) fn some_names<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let names = Vec::from_iter(BTreeSet::from_iter(names));
+    let more = if names.len() > NAMED { " and others" } else { "" };
+    Some(names.chunks(NAMED).next()?.join(", ") + more)
+}
+
 /// The masks of a stream or webhook.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Masks(Vec<Mask>);
@@ -60,7 +72,12 @@ impl Masks {
         column: &str,
     ) -> Option<&Mask> {
         let masks = self.0.iter().filter(|mask| mask.covers(table, aliases, column));
-        masks.min_by_key(|mask| mask.keep_last)
+        let strictest = masks.clone().min_by_key(|mask| mask.keep_last)?;
+        if !aliases.is_some_and(|aliases| aliases.is_generated(column)) {
+            return Some(strictest);
+        }
+        let own = masks.filter(|mask| mask.covers_column(table, column));
+        Some(own.min_by_key(|mask| mask.keep_last).unwrap_or(&WHOLE))
     }
 
     /// Returns true if a column is left out of rows. A key column is only masked, because a reader
@@ -167,14 +184,11 @@ impl Mask {
         let exposed = tables.iter().map(|table| &table.description).filter(|table| {
             table.columns.iter().any(|column| self.covers_column(None, &column.name))
         });
-        let names: BTreeSet<&str> = exposed.map(|table| table.table.as_str()).collect();
-        if names.is_empty() {
+        let Some(names) = some_names(exposed.map(|table| table.table.as_str())) else {
             return Some(warning);
-        }
-        let more = if names.len() > NAMED { " and others" } else { "" };
-        let names = Vec::from_iter(names.into_iter().take(NAMED)).join(", ");
+        };
         Some(format!(
-            "{warning}; it does not hide that column in {names}{more}; to hide it there, give the \
+            "{warning}; it does not hide that column in {names}; to hide it there, give the \
              mask only the column's name"
         ))
     }

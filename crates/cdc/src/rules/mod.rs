@@ -2,8 +2,10 @@
 //!
 //! [`Rules`] select records, [`Masks`] hide values, and [`typed_value`] converts them. Each takes
 //! the [`Aliases`] of the record's table version, which a [`Lineage`] derives from the schema topic,
-//! so that renames and partitions are followed. [`warnings`] checks a configuration.
+//! so that renames and partitions are followed. A [`Review`] checks a configuration.
 
+mod agreement;
+mod catalog;
 mod comparison;
 mod condition;
 pub mod fields;
@@ -12,16 +14,20 @@ mod followed;
 mod lineage;
 mod masks;
 mod pattern;
+mod review;
 mod row_format;
 #[cfg(test)]
 mod tests;
+mod times;
 mod typed;
 mod value_type;
 mod warning;
 
+pub use catalog::{CATALOG_REPORT, SourceCatalog, SourceColumn};
 pub use filter::Rules;
 pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
 pub use masks::{Mask, Masks};
+pub use review::Review;
 pub use row_format::RowFormat;
 pub use typed::{ANY_JSON, typed_json_type, typed_value};
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};

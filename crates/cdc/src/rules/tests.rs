@@ -4,9 +4,11 @@ use highwater_connector::{Column, Generation, HW_HEADER, Hw, TableDescription};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::value_type::ValueType;
+use super::comparison::Comparison;
 use super::*;
 use crate::decode::ChangeEvent;
+use crate::generated::Inputs;
+use crate::schema::{ObservedColumns, SchemaHistory};
 
 /// Returns a table with the key `id` and a column `total` of this type.
 pub(super) fn orders(source_type: &str) -> DescribedTable {
@@ -69,6 +71,12 @@ fn comparisons_are_exact_and_follow_the_column_type() {
         ["datetime2(7)", "2024-02-29 00:00:00.0000001", {"lte": "2024-02-29"}, false],
         ["date", "2044-03-15 BC", {"gte": "1970-01-01T00:00:00Z"}, false],
         ["time", "-100:00:00", {"lt": "-99:00:00"}, true],
+        ["time", "09:30:00", {"eq": "9:30"}, true],
+        ["time with time zone", "10:00:00+02", {"lt": "08:00+00"}, true],
+        ["datetime", "0000-00-00 00:00:00", {"lt": "1970-01-01 00:00"}, true],
+        ["double precision", 0.1, {"eq": "0.10000000000000000001"}, true],
+        ["uuid", "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", {"eq": "A0EEBC999C0B4EF8BB6D6BB9BD380A11"}, true],
+        ["public.citext", "Ann", {"eq": "aNN"}, true],
         ["interval", "10 days", {"lt": "9 days"}, null],
         ["date", "2024-02-29", {"lt": "tomorrow"}, null],
     ]);
@@ -130,6 +138,77 @@ fn rules_on_unlogged_or_masked_values_cause_warnings() {
     assert_eq!(found[0].code, Warning::REVEALS_VALUE);
 }
 
+/// Returns a MySQL catalog in which only `s.orders` has the column `total`.
+fn catalog(source_type: &str) -> SourceCatalog {
+    let id = SourceColumn::new("id", "int", true);
+    let orders = vec![id.clone(), SourceColumn::new("total", source_type, false)];
+    let tables = [("s.orders".to_owned(), orders), ("s.notes".to_owned(), vec![id])].into();
+    SourceCatalog { tables, ..SourceCatalog::default() }
+}
+
+#[test]
+fn a_test_that_can_differ_is_a_mistake_unless_it_only_tells_close_values_apart() {
+    // Each case ends with the numbers of warnings and of mistakes.
+    let cases = json!([
+        ["tinyint(1)", {"total": {"eq": true}}, 0, 0],
+        ["tinyint(1)", {"totl": {"eq": true}}, 1, 1],
+        ["enum('a','it''s')", {"total": {"in": ["a", "it's"]}}, 0, 0],
+        ["enum('a','b')", {"total": {"eq": "A"}}, 1, 1],
+        ["varchar(9)", {"total": {"eq": "a"}}, 1, 0],
+        ["varchar(9)", {"total": {"eq": "a", "lt": "b"}}, 1, 1],
+        ["float", {"total": {"gt": 0.25}}, 0, 0],
+        ["float", {"total": {"gt": 0.1}}, 1, 0],
+        ["date", {"total": {"gt": "2023-02-29"}}, 1, 1],
+        ["json", {"total": {"isNull": true}}, 0, 0],
+    ]);
+    for case in cases.as_array().unwrap() {
+        let catalog = catalog(case[0].as_str().unwrap());
+        let rules = rule("include", &json!({"where": case[1]}));
+        let found = Review::of(&rules, &Masks::default(), &catalog.described(), &catalog);
+        assert!(
+            case[2] == found.warnings.len() && case[3] == found.mistakes.len(),
+            "{case} {found:?}"
+        );
+    }
+}
+
+#[test]
+fn a_test_warns_of_the_tables_that_are_read_and_lack_its_column() {
+    let tables = catalog("int").described();
+    let mut filter = json!({"where": {"total": {"gt": 1}}});
+    let rules = rule("include", &filter);
+    assert!(rules.passing_tables(&tables, &["shop"])[0].what.contains(": s.notes;"));
+    assert_eq!(rules.passing_tables(&tables, &["shop.s.orders"]), []);
+    filter["objectNames"] = json!(["s.orders"]);
+    assert_eq!(rule("include", &filter).passing_tables(&tables, &["shop"]), []);
+}
+
+#[test]
+fn a_mask_hides_generated_copies_whole_also_in_versions_that_lack_the_inputs() {
+    let names = ["card", "head", "echo", "other"].map(str::to_owned);
+    let column = |name: String| Column { id: Some(name.clone()), name, ..Column::default() };
+    let mut seen =
+        ObservedColumns { columns: names.clone().map(column).into(), ..Default::default() };
+    seen.identity.id = Some("t".to_owned());
+    let mut inputs = Inputs::default();
+    inputs.add(names.get(1), &names[..1]);
+    inputs.add(names.get(2), &names[1..2]);
+    let (mut history, mut lineage) = (SchemaHistory::default(), Lineage::default());
+    lineage.add(history.resolve("s.t", seen.clone(), ("1", 0)).description);
+    // The last three steps read the log again.
+    for (position, version) in [("3", 2), ("2", 1), ("3", 2), ("4", 2)] {
+        let found = history.resolve_generated("s.t", seen.clone(), inputs.clone(), (position, 0));
+        assert_eq!((found.description.version, found.change), (version, None), "{position}");
+    }
+    lineage.add(history.by_id("t").unwrap());
+    let masks = Masks::from_json(&json!([{"column": "card", "keepLast": 1}])).unwrap();
+    for DescribedTable { aliases, .. } in lineage.all() {
+        let shown =
+            |name: &String| Some(masks.find(Some("s.t"), Some(&aliases), name)?.apply("1234"));
+        assert_eq!(json!(names.each_ref().map(shown)), json!(["****4", "****", "****", null]));
+    }
+}
+
 #[test]
 fn typed_values_keep_every_digit() {
     let deep = "[".repeat(65) + &"]".repeat(65);
@@ -170,7 +249,7 @@ proptest! {
         let value = json!(format!("{sign}{}.{:02}", left.abs() / 100, left.abs() % 100));
         let operand = json!(format!("{right}e-{power}"));
         let expected = left.cmp(&(right * 10_i64.pow(2 - power)));
-        prop_assert_eq!(comparison::order(ValueType::Decimal, &value, &operand), Some(expected));
+        prop_assert_eq!(Comparison::Exact.order(&value, &operand), Some(expected));
     }
 
     #[test]

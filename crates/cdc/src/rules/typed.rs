@@ -5,7 +5,7 @@
 
 use serde_json::{Number, Value};
 
-use super::comparison::{clock, timestamp};
+use super::times::{clock, timestamp};
 use super::value_type::ValueType;
 
 /// The JSON type of a column that can hold any JSON value.

@@ -1,5 +1,36 @@
 //! Classifies the column types of all source databases for comparisons and typed values.
 
+use highwater_connector::Column;
+
+/// A group of databases that compare values alike.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Family {
+    Postgres,
+    Oracle,
+    /// MySQL, SQL Server and ServiceNow, whose usual collations ignore case.
+    Collated,
+    /// The description does not show the database.
+    Unknown,
+}
+
+impl Family {
+    /// Recognises the database by the way in which its source identifies types.
+    pub(super) fn of(column: &Column) -> Self {
+        match column.type_id.chars().next() {
+            Some('0'..='9') => Self::Postgres,
+            Some('A'..='Z') => Self::Oracle,
+            Some(_) => Self::Collated,
+            None => Self::Unknown,
+        }
+    }
+}
+
+/// Returns a type's first word in lower case, without its schema.
+pub(super) fn type_name(source_type: &str) -> String {
+    let word = source_type.split(['(', ' ']).next().unwrap_or_default();
+    word.rsplit('.').next().unwrap_or_default().to_ascii_lowercase()
+}
+
 /// The meaning of a column's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueType {

@@ -2,15 +2,15 @@
 //!
 //! They are warnings and not errors, because tables change after a configuration is stored.
 
-use std::collections::BTreeSet;
-
 use highwater_connector::{Column, name_parts};
 use serde::{Deserialize, Serialize};
 
+use super::catalog::SourceCatalog;
 use super::condition::RowValues;
-use super::filter::{Filter, Rules};
+use super::filter::Rules;
 use super::lineage::{Aliases, DescribedTable};
-use super::masks::{Masks, SO_FAR};
+use super::masks::Masks;
+use super::review::Review;
 use super::value_type::ValueType;
 use crate::decode::{ChangeEvent, Operation};
 use crate::encode::{DecimalMode, TimeMode, ValueModes};
@@ -54,6 +54,13 @@ impl Warning {
         Self { code, what, sql: None }
     }
 
+    /// Reports that the source's database could not be asked.
+    pub fn unanswered() -> Self {
+        let what = "the source did not answer, so it is unknown whether it logs the old values that \
+                    the rules need, and compares values as they do";
+        Self::new(Self::UNDECIDABLE, what.to_owned())
+    }
+
     fn lacks_old_value(number: usize, column: &str, table: &str, remedy: &str) -> Self {
         let what = format!(
             "rule {number} tests {column}, but the source does not log the old rows of {table}, so \
@@ -65,63 +72,15 @@ impl Warning {
 
 /// Checks rules and masks against all described table versions.
 pub fn warnings(rules: &Rules, masks: &Masks, tables: &[DescribedTable]) -> Vec<Warning> {
-    let of_rules = rules.unmatched(tables).into_iter().map(|what| format!("{what} {SO_FAR}"));
-    let unmatched = masks.unmatched(tables).into_iter().chain(of_rules);
-    let mut of_columns = BTreeSet::new();
-    for table in newest(tables) {
-        for (number, filter) in rules.filters_of(&table.description.table, &table.aliases) {
-            of_columns.extend(column_warnings(number, filter, masks, table));
-        }
-    }
-    let unmatched = unmatched.map(|what| Warning::new(Warning::UNMATCHED, what));
-    let ambiguous = rules.ambiguous(tables).into_iter();
-    let ambiguous = ambiguous.map(|what| Warning::new(Warning::AMBIGUOUS, what));
-    unmatched.chain(ambiguous).chain(of_columns).collect()
+    Review::of(rules, masks, tables, &SourceCatalog::default()).warnings
 }
 
 /// Returns the newest version of each table name.
-fn newest(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
+pub(super) fn newest(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut newest: Vec<_> = tables.iter().collect();
     newest.sort_by_cached_key(|table| std::cmp::Reverse(table.description.key()));
     newest.dedup_by(|older, newer| older.description.table == newer.description.table);
     newest
-}
-
-fn column_warnings(
-    number: usize,
-    filter: &Filter,
-    masks: &Masks,
-    table: &DescribedTable,
-) -> Vec<Warning> {
-    let DescribedTable { description, aliases } = table;
-    let mut warnings = Vec::new();
-    for name in filter.columns() {
-        let Some(column) = aliases.column(aliases.current_name(name)) else { continue };
-        let subject = format!("column {} of {}", column.name, description.table);
-        if masks.find(Some(&description.table), Some(aliases), &column.name).is_some() {
-            let what = format!(
-                "rule {number} tests the masked {subject}, so readers can infer its result from the \
-                 rows that they receive"
-            );
-            warnings.push(Warning::new(Warning::REVEALS_VALUE, what));
-        }
-        let kind = match ValueType::of(&column.source_type) {
-            // A description keeps its JSON type when the time mode changes.
-            time @ (ValueType::Timestamp | ValueType::Time) => time,
-            _ if column.json_type == "number" => ValueType::Number,
-            other => other,
-        };
-        // The warning omits the operand, because viewers may not read a rule's values.
-        if filter.conditions.get(name).is_some_and(|tests| !tests.can_compare(kind)) {
-            let what = format!(
-                "rule {number} cannot compare its operand with {subject}, whose type is {}, so the \
-                 test passes every row",
-                column.source_type
-            );
-            warnings.push(Warning::new(Warning::UNDECIDABLE, what));
-        }
-    }
-    warnings
 }
 
 /// Returns the remedy if these modes encode a column, so that it differs from the database's text.

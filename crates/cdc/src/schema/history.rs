@@ -11,6 +11,7 @@ use highwater_connector::{Column, TableDescription, TableIdentity};
 use sha2::{Digest, Sha256};
 
 use super::difference::{SchemaAction, SchemaChange, is_same_column};
+use crate::generated::Inputs;
 
 /// A point in the source database's log: the position as sortable text, and the index of the event
 /// at that position.
@@ -125,13 +126,26 @@ impl SchemaHistory {
 
     /// Returns the version of `table` that has the columns `seen` at the log position `at`. If no
     /// stored version matches, a new one is added.
-    pub fn resolve(&mut self, table: &str, mut seen: ObservedColumns, at: At<'_>) -> Resolved {
+    pub fn resolve(&mut self, table: &str, seen: ObservedColumns, at: At<'_>) -> Resolved {
+        self.resolve_generated(table, seen, Inputs::default(), at)
+    }
+
+    /// Does what [`Self::resolve`] does, and stores the `inputs` of generated columns. New inputs
+    /// begin a version without a schema change.
+    pub fn resolve_generated(
+        &mut self,
+        table: &str,
+        mut seen: ObservedColumns,
+        inputs: Inputs,
+        at: At<'_>,
+    ) -> Resolved {
         conceal_bounds(&mut seen.identity);
         let own = self.previous(table, seen.identity.id.as_deref(), at);
         let is_current = |known: &&Arc<TableDescription>| {
             fits(known, table, &seen)
                 && !self.proves_late_drop(known, &seen)
                 && !self.has_lost_name(known, at)
+                && (inputs.are_in(known) || self.is_replayed(known, at))
         };
         if let Some(description) = own.as_ref().filter(is_current) {
             let description = Arc::clone(description);
@@ -139,7 +153,8 @@ impl SchemaHistory {
         }
         let stored = self.beginning(table, at).rfind(|known| fits(known, table, &seen)).cloned();
         let fresh = stored.is_none();
-        let description = stored.unwrap_or_else(|| self.add(table, seen, at, own.as_deref()));
+        let description =
+            stored.unwrap_or_else(|| self.add(table, seen, inputs, at, own.as_deref()));
         let returns =
             own.as_ref().is_some_and(|own| own.table == table && self.has_lost_name(own, at));
         let replaced = if returns {
@@ -195,8 +210,8 @@ impl SchemaHistory {
         let fresh = stored.is_none();
         let columns = before.columns.clone();
         let seen = ObservedColumns { columns, keys_certain: true, nulls_certain: true, identity };
-        let description =
-            stored.unwrap_or_else(|| self.add(&before.table, seen, at, Some(&before)));
+        let description = stored
+            .unwrap_or_else(|| self.add(&before.table, seen, Inputs::default(), at, Some(&before)));
         let change = SchemaChange::between(Some(&before), &description);
         Some(Resolved { description, fresh, before: Some(before), change })
     }
@@ -237,6 +252,12 @@ impl SchemaHistory {
         at: At<'a>,
     ) -> impl DoubleEndedIterator<Item = &'a Arc<TableDescription>> + use<'a> {
         self.named(table).iter().filter(move |known| begins(known) == at)
+    }
+
+    /// Returns true if an earlier run has passed `at` without beginning a version of the table.
+    fn is_replayed(&self, known: &TableDescription, at: At<'_>) -> bool {
+        let starts = self.identified(known.identity.id.as_deref()).iter().map(|it| begins(it));
+        starts.filter(|start| *start >= at).min().is_some_and(|next| next > at)
     }
 
     /// Returns true if `seen` confirms the drop of a column that had already disappeared from the
@@ -305,6 +326,7 @@ impl SchemaHistory {
         &mut self,
         table: &str,
         seen: ObservedColumns,
+        inputs: Inputs,
         (position, index): At<'_>,
         before: Option<&TableDescription>,
     ) -> Arc<TableDescription> {
@@ -321,7 +343,7 @@ impl SchemaHistory {
             from_index: index,
             columns: seen.columns,
             identity: TableIdentity { revision, ..seen.identity },
-            notes: None,
+            notes: before.into_iter().fold(inputs, Inputs::with).notes(),
         });
         self.insert(Arc::clone(&description));
         description

@@ -36,7 +36,7 @@ fn done(visit: &Visit, action: &str) -> Response {
 
 /// Asks the worker what a patch would do.
 async fn plan(visit: &Visit, query: &str, patch: Value) -> Result<EditPlan, Failure> {
-    visit.post(&own(visit, &format!("config/plan?{query}")), patch).await
+    visit.post(&own(visit, &format!("config/plan?strict=true&{query}")), patch).await
 }
 
 /// Renders a page below the connector's heading, with the members of `data`.

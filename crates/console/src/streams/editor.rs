@@ -31,6 +31,11 @@ async fn stored(visit: &Visit) -> Result<Value, Failure> {
     }
 }
 
+/// Returns the address at which a stream is stored only if its new rules can work as written.
+fn strict(name: &str) -> String {
+    format!("{}?strict=true", resource(name))
+}
+
 fn version_of(stored: &Value) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, stored.to_string().as_bytes()))
 }
@@ -108,7 +113,7 @@ impl Editor<'_> {
             if name.is_empty() {
                 return Err(self.invalid("the stream has no name"));
             }
-            visit.call(Method::POST, &resource(name), Some(config)).await?;
+            visit.call(Method::POST, &strict(name), Some(config)).await?;
             return Ok(format!("/console/streams/{}?done=create", segment(name)));
         }
         let (name, current) = (visit.param("name"), version_of(&self.stored));
@@ -120,7 +125,7 @@ impl Editor<'_> {
         }
         let patch = form::patch(&self.stored, &config);
         let done = if patch.is_empty() { "nothing" } else { "edit" };
-        visit.call(Method::PATCH, &resource(name), Some(patch.into())).await?;
+        visit.call(Method::PATCH, &strict(name), Some(patch.into())).await?;
         Ok(format!("/console/streams/{}?done={done}", segment(name)))
     }
 

@@ -118,15 +118,19 @@ fn completed_row(change: &ChangeEvent<'_>) -> Option<(String, ColumnStates)> {
     let Image(mut columns) = Image::parse(change.envelope.after?)?;
     let before = change.envelope.before.and_then(Image::parse);
     let mut states = change.states.clone();
-    for (name, new) in &mut columns {
-        let old = before.as_ref().and_then(|before| before.value(name));
-        // Equal values are both placeholders.
-        if let Some(old) = old.filter(|old| *old != *new)
-            && let Some(index) = states.unchanged.iter().position(|column| column == &**name)
-        {
-            states.unchanged.remove(index);
-            *new = old;
+    for (name, old) in before.into_iter().flat_map(|Image(columns)| columns) {
+        let Some(index) = states.unchanged.iter().position(|column| *column == name) else {
+            continue;
+        };
+        match columns.iter_mut().find(|(own, _)| *own == name) {
+            // An old row that has only its key can have NULL in the other columns.
+            _ if old == "null" => continue,
+            // Equal values are both placeholders.
+            Some((_, new)) if *new == old => continue,
+            Some((_, new)) => *new = old,
+            None => columns.push((name, old)),
         }
+        states.unchanged.remove(index);
     }
     Some((object(columns.iter().map(|(name, json)| (&**name, *json))), states))
 }
@@ -195,16 +199,22 @@ mod tests {
 
     #[test]
     fn a_row_that_enters_has_its_unchanged_large_values() {
-        let row = |state, text| json!({"id": 1, "state": state, "text": text});
-        let mut update = change_record(
-            json!({"op": "u", "before": row("off", "long"), "after": row("on", "?")}),
-        );
-        let states = ColumnStates { unchanged: vec!["text".into()], ..ColumnStates::default() };
-        update.headers.push((STATES_HEADER.to_owned(), states.encode().into()));
-        assert_eq!(
-            sent(&mut Selection::default(), &json!({"where": {"state": {"eq": "on"}}}), &update),
-            Some(json!(["c", 1, null, row("on", "long"), []]))
-        );
+        let row = |state: &str, text: Option<&str>| json!({"id": 1, "state": state, "text": text});
+        let (marked, omitted) = (row("on", Some("?")), json!({"id": 1, "state": "on"}));
+        let whole = json!(["c", 1, null, row("on", Some("long")), []]);
+        let partial = json!(["c", 1, null, marked, ["text"]]);
+        for (old, after, expected) in [
+            (Some("long"), &marked, &whole),
+            (Some("long"), &omitted, &whole),
+            (None, &marked, &partial),
+        ] {
+            let mut update =
+                change_record(json!({"op": "u", "before": row("off", old), "after": after}));
+            let states = ColumnStates { unchanged: vec!["text".into()], ..ColumnStates::default() };
+            update.headers.push((STATES_HEADER.to_owned(), states.encode().into()));
+            let filter = json!({"where": {"state": {"eq": "on"}}});
+            assert_eq!(sent(&mut Selection::default(), &filter, &update).as_ref(), Some(expected));
+        }
     }
 
     #[test]

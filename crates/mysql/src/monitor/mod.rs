@@ -3,6 +3,7 @@
 
 mod backlog;
 mod logins;
+pub(crate) mod rule_catalog;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

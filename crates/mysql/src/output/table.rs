@@ -7,6 +7,7 @@ use highwater_cdc::Cell;
 use highwater_cdc::columns::{ColumnName, Followed, SourceTable};
 use highwater_cdc::encode::json_type;
 use highwater_cdc::filter::{Engine, WorkTable};
+use highwater_cdc::generated::Inputs;
 use highwater_cdc::schema::{
     At, ColumnSchema, Key, ObservedColumns, SchemaChange, SchemaHistory, TableSchema,
 };
@@ -196,6 +197,10 @@ impl<'a> Shape<'a> {
         let pairs = definition.columns.iter().zip(&columns).enumerate();
         let listed =
             pairs.filter(|(index, (_, schema))| !schema.is_excluded || key.contains(index));
+        let mut inputs = Inputs::default();
+        for (_, (column, _)) in listed.clone() {
+            inputs.add(column.id.as_ref(), &column.inputs);
+        }
         let listed = listed.map(|(index, (column, schema))| Column {
             id: column.id.clone(),
             name: column.name.clone(),
@@ -211,7 +216,7 @@ impl<'a> Shape<'a> {
             nulls_certain: true,
             identity: TableIdentity { hidden: followed.hidden, cascades, ..identity(definition) },
         };
-        let resolved = output.history.resolve(&name.to_string(), observed, at);
+        let resolved = output.history.resolve_generated(&name.to_string(), observed, inputs, at);
         if resolved.fresh {
             output.description(&resolved.description, position);
         }

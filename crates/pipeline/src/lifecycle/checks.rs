@@ -92,6 +92,7 @@ impl Checks<'_> {
         }
         // This follows the source's check, so that a wrong password fails only one login.
         Box::pin(self.confirm_described(changes)).await?;
+        Box::pin(self.confirm_rules(changes)).await?;
         for (index, destination) in changes.destinations.iter().enumerate() {
             let (part, is_copy) = (&destination.wanted.part, destination.wanted.kind == Kind::Copy);
             // A table that joins must not overwrite rows that somebody else has put into a target.
@@ -123,7 +124,7 @@ impl Checks<'_> {
         self.pipeline.record.starting.contains(&part.name)
     }
 
-    fn located(&self, part: &WantedPart, error: CommandError) -> CommandError {
+    pub(super) fn located(&self, part: &WantedPart, error: CommandError) -> CommandError {
         let error = self.wanted.spec.locate(part.line_of(&error), error);
         if error.code != REJECTED {
             return error;
@@ -133,7 +134,7 @@ impl Checks<'_> {
         error.remedy(remedy)
     }
 
-    fn resolve(&self, settings: &Settings) -> Result<Settings> {
+    pub(super) fn resolve(&self, settings: &Settings) -> Result<Settings> {
         self.context.platform.resolve(settings).map_err(|problems| {
             CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", listed(&problems))
                 .about_keys(problems.iter().map(|problem| problem.key.as_str()))

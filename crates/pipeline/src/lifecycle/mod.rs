@@ -13,7 +13,7 @@
 //! | `export` | the file that describes a stored pipeline |
 //! | `picker` | how a ticked or unticked name changes a file's lists |
 //!
-//! `checks` asks the databases, and `apply`, `edit`, `delete`, `status`, `verify` and
+//! `checks` and `row_rules` ask the databases, and `apply`, `edit`, `delete`, `status`, `verify` and
 //! [`recovery`] are the operations.
 
 mod apply;
@@ -31,6 +31,7 @@ mod picker;
 mod platform;
 mod record;
 pub mod recovery;
+mod row_rules;
 mod selection;
 mod status;
 #[cfg(test)]

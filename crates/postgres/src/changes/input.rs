@@ -24,6 +24,9 @@ use crate::settings::Settings;
 /// for message headers, and for the NULL placeholders of non-key columns in an old row.
 const FRAME_SLACK: usize = 64 * 1024;
 
+/// The size of the largest message that PostgreSQL can build (`MaxAllocSize`).
+const LARGEST_MESSAGE: usize = 1 << 30;
+
 /// One event of the replication stream.
 #[derive(Debug)]
 pub(super) enum Event {
@@ -87,7 +90,10 @@ impl Input {
         let sql = format!(
             "START_REPLICATION SLOT {slot} LOGICAL {from} ({version}, publication_names {publication}{messages})"
         );
-        session.start_replication(&sql, settings.record_limit + FRAME_SLACK).await?;
+        // A message includes the values that the column rules remove, so only its record is measured.
+        let hides_values = !settings.options.columns.is_empty();
+        let limit = if hides_values { LARGEST_MESSAGE } else { settings.record_limit };
+        session.start_replication(&sql, limit + FRAME_SLACK).await?;
         Ok(Self {
             reader: Reader::spawn(session, stored, Arc::clone(&settings)),
             spool: Spool::new(settings.spill_dir.clone(), settings.spill_limit),

@@ -1,6 +1,7 @@
-//! Reports the tables whose replica identity leaves old values out of updates and deletes.
+//! Reports the tables whose replica identity leaves old values out of updates and deletes, and
+//! the other facts with which rules are checked.
 
-use highwater_cdc::rules::OldValues;
+use highwater_cdc::rules::{OldValues, SourceCatalog};
 use highwater_connector::ConnectorError;
 use serde_json::{Value, json};
 
@@ -15,6 +16,26 @@ pub(crate) async fn report(settings: &Settings) -> Result<Value, ConnectorError>
     let (inventory, _) = catalog.inventory(settings, None).await?;
     let tables = inventory.outputs().filter_map(|output| of_table(&inventory, output));
     Ok(json!(tables.collect::<Vec<_>>()))
+}
+
+/// Returns the [`SourceCatalog`] of the selected tables, whether or not they are published yet.
+pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, ConnectorError> {
+    let catalog = Catalog::connect(&settings.login).await?;
+    let (inventory, _) = catalog.inventory(settings, None).await?;
+    let oids: Vec<_> = inventory.captured().map(|table| table.oid).collect();
+    let mut found = SourceCatalog::default();
+    found.old_values.extend(inventory.captured().filter_map(|table| of_table(&inventory, table)));
+    for (oid, mut column) in catalog.compared_columns(&oids).await? {
+        let Some(table) = inventory.tables.get(&oid) else { continue };
+        let name = column.described.name.as_str();
+        // The publication that a new source creates can still include a generated key.
+        let is_unpublished = !column.described.key
+            && table.columns.iter().any(|it| it.name == name && !inventory.publishes(table, it));
+        column.is_hidden = is_unpublished
+            || settings.options.columns.restricts(&table.name.plain(), [name].into_iter());
+        found.tables.entry(table.name.to_string()).or_default().push(column);
+    }
+    Ok(json!(found))
 }
 
 fn of_table(inventory: &Inventory, output: &Table) -> Option<OldValues> {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use highwater_cdc::Op;
 use highwater_cdc::columns::{ColumnName, ColumnRules, Followed, SourceTable};
 use highwater_cdc::encode::json_type;
+use highwater_cdc::generated::Inputs;
 use highwater_cdc::schema::{
     At, Dialect, ObservedColumns, RemovalReason, Resolved, SchemaAction, SchemaChange,
 };
@@ -140,7 +141,9 @@ impl Delivery {
         let Followed { rules, hidden, warnings, revealed } = self.follow(&mut shape, at);
         let Shape { oid, name, mut observed, origins, facts } = shape;
         observed.identity.hidden = hidden;
+        let mut inputs = Inputs::default();
         for (column, origin) in observed.columns.iter_mut().zip(origins) {
+            inputs.add(origin.id.as_ref(), &origin.computed_from);
             column.id = origin.id;
             let known = facts.columns.get(&column.name);
             if let (Some(modes), Some(known)) = (&self.output.settings.modes, known) {
@@ -151,7 +154,8 @@ impl Delivery {
             column.key &= !facts.lacks_key;
         }
         rename_partition_keys(&mut observed, facts.root(oid), &facts.attributes);
-        let mut resolved = self.output.shared.history.resolve(&name.to_string(), observed, at);
+        let mut resolved =
+            self.output.shared.history.resolve_generated(&name.to_string(), observed, inputs, at);
         pair_by_name_across_trees(&mut resolved);
         let doubt = revealed.first().map(|column| revealed_cause(column));
         let doubt = doubt.or_else(|| doubt_about(&resolved));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Path, Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use highwater_cdc::rules::Warning;
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::{asyncapi, preview, status, yaml};
 use crate::api_error::ApiError;
-use crate::registry::Stream;
-use crate::registry::{store, validate_topic};
+use crate::registry::store::{self, Creation};
+use crate::registry::{Checker, Stream, validate_topic};
 use crate::resource::edits::EDITABLE;
 use crate::resource::{BASE, Resource, is_stream_name, merge};
 use crate::service::Service;
@@ -123,6 +123,7 @@ async fn show_or_connect(
 
 async fn create(
     State(service): State<Arc<Service>>,
+    uri: Uri,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Bytes,
@@ -135,6 +136,9 @@ async fn create(
         ));
     }
     let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
+    if is_strict(&uri) {
+        reject_mistakes(&service, &resource).await?;
+    }
     let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     if service.registry.known(&name).is_ok() {
         return Err(ApiError::conflict(
@@ -162,13 +166,32 @@ async fn create(
 
 async fn change(
     State(service): State<Arc<Service>>,
+    uri: Uri,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, ApiError> {
     let patch = json_body(&headers, &body, &[JSON, "application/merge-patch+json"])?;
+    if is_strict(&uri) && !patch["rules"].is_null() {
+        let mut document = service.stream(&name).await?.resource.to_json();
+        merge(&mut document, &patch);
+        reject_mistakes(&service, &checked(&document)?).await?;
+    }
     let stream = apply(&service, &name, &patch).await?;
     Ok(stored(&service, &headers, StatusCode::OK, &stream).await)
+}
+
+/// Returns true if the request asks for an error instead of a warning about a mistaken rule.
+fn is_strict(uri: &Uri) -> bool {
+    uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "strict=true"))
+}
+
+async fn reject_mistakes(service: &Service, resource: &Resource) -> Result<(), ApiError> {
+    let review = Checker::default().review(resource, &service.schemas, &service.config).await;
+    review.rejection().map_or(Ok(()), |what| {
+        Err(ApiError::bad_request("configuration_invalid", what, "correct the rule")
+            .keeping("everything: no stream was created or changed"))
+    })
 }
 
 /// Builds the response to a request that creates or updates a stream. The response contains the
@@ -218,11 +241,14 @@ async fn remove(
 /// Writes a stream's configuration to the state topic, then makes the stream available to clients.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
     let earlier = service.registry.get(name).ok();
-    let skips = match earlier.filter(|earlier| earlier.resource.source() == resource.source()) {
-        Some(earlier) => earlier.skips_hidden_history,
-        None => has_hidden_history(service, &resource).await,
+    let creation = match earlier.filter(|earlier| earlier.resource.source() == resource.source()) {
+        Some(earlier) => earlier.creation,
+        None => Creation {
+            skips_hidden_history: has_hidden_history(service, &resource).await,
+            fingerprints_snapshots: true,
+        },
     };
-    let (stream, topic) = (Stream::new(name, resource, skips), &service.config.state_topic);
+    let (stream, topic) = (Stream::new(name, resource, creation), &service.config.state_topic);
     store::store(service.log.as_ref(), topic, &stream).await.map_err(not_stored)?;
     service.registry.put(stream.clone());
     Ok(stream)

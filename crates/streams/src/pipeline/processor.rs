@@ -20,6 +20,7 @@ use crate::format::data_record::{DataRecord, TransactionInfo};
 use crate::format::gap::Gap;
 use crate::format::oversize;
 use crate::position::query::TransactionDelivery;
+use crate::position::token::SnapshotsEnd;
 use crate::resource::encoding::Encoding;
 use crate::resource::metafields::Meta;
 use crate::resource::qos::QualityOfService;
@@ -104,7 +105,7 @@ impl Processor {
         Self { snapshots, ..self }
     }
 
-    fn snapshots_until(&self) -> Option<i64> {
+    fn snapshots_until(&self) -> Option<SnapshotsEnd> {
         self.snapshots.as_ref().map(|snapshots| snapshots.until)
     }
 

@@ -16,7 +16,7 @@ use crate::format::batch::{Batch, Run};
 use crate::format::redaction::Redaction;
 use crate::position::fingerprint::Fingerprint;
 use crate::position::shard::Shard;
-use crate::position::token::{RecordPosition, Sealer};
+use crate::position::token::{RecordPosition, Sealer, SnapshotsEnd};
 use crate::resource::contract::ContractHash;
 use crate::resource::encoding::Encoding;
 use crate::resource::{BASE, Resource};
@@ -209,7 +209,7 @@ impl StreamContext {
         &self,
         record: &ReadRecord,
         dedup: &DedupState,
-        snapshots_until: Option<i64>,
+        snapshots_until: Option<SnapshotsEnd>,
     ) -> Option<String> {
         Some(self.pos(record, &decode(record).ok()?, dedup, snapshots_until))
     }
@@ -238,7 +238,7 @@ impl StreamContext {
         record: &ReadRecord,
         change: &ChangeEvent<'_>,
         dedup: &DedupState,
-        snapshots_until: Option<i64>,
+        snapshots_until: Option<SnapshotsEnd>,
     ) -> String {
         let place = RecordPosition {
             offset: record.offset,

@@ -47,8 +47,18 @@ pub(crate) struct RecordPosition {
     /// contain Kafka transaction markers or aborted records.
     pub(crate) vacant: u32,
     pub(crate) shard: Option<Shard>,
-    /// The offset after the snapshots from which the consumer is starting, if it is.
-    pub(crate) snapshots_until: Option<i64>,
+    /// The end of the snapshots from which the consumer is starting, if it is.
+    pub(crate) snapshots_until: Option<SnapshotsEnd>,
+}
+
+/// The end of a consumer's snapshots. It can lie ahead of the token's own record, in a part of the
+/// log that a restore loses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SnapshotsEnd {
+    /// The offset after the last snapshot mark, rename or drop.
+    pub(crate) offset: i64,
+    /// The fingerprint of that record. The streams of release 0.3.0 keep their tokens without it.
+    pub(crate) mark: Option<Fingerprint>,
 }
 
 /// The reason that a token cannot be used.
@@ -169,6 +179,7 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
         place.vacant > 0,
         place.shard.is_some(),
         place.snapshots_until.is_some(),
+        place.snapshots_until.is_some_and(|end| end.mark.is_some()),
     ];
     out.push(flags.into_iter().rfold(0, |bits, flag| bits << 1 | u8::from(flag)));
     for number in place.grants.into_iter().chain((place.vacant > 0).then_some(place.vacant.into()))
@@ -180,7 +191,8 @@ pub(crate) fn write_body(out: &mut Vec<u8>, place: &RecordPosition, dedup: &Dedu
         varint(out, count.into());
     }
     if let Some(until) = place.snapshots_until {
-        varint(out, until as u64);
+        varint(out, until.offset as u64);
+        out.extend(until.mark.into_iter().flat_map(|mark| mark.0));
     }
     out.extend_from_slice(&dedup.generation.map_or(0, Generation::bits).to_be_bytes());
     varint(out, dedup.lanes.len() as u64);
@@ -202,13 +214,14 @@ pub(crate) fn decode(body: &[u8]) -> Option<(RecordPosition, DedupState)> {
     let leader_epoch = u32::try_from(body.varint()?).ok()? as i32;
     let (contract, fingerprint) = (ContractHash(body.array()?), Fingerprint(body.array()?));
     let [flags] = body.array()?;
-    let [has_generation, has_grants, has_vacant, has_shard, has_snapshots] =
-        [1, 2, 4, 8, 16].map(|bit| flags & bit != 0);
+    let [has_generation, has_grants, has_vacant, has_shard, has_snapshots, has_mark] =
+        [1, 2, 4, 8, 16, 32].map(|bit| flags & bit != 0);
     let grants = if has_grants { Some(body.varint()?) } else { None };
     let vacant = if has_vacant { u32::try_from(body.varint()?).ok()? } else { 0 };
     let shard = if has_shard { Some(Shard::new(body.varint()?, body.varint()?)?) } else { None };
-    let snapshots_until =
-        if has_snapshots { Some(i64::try_from(body.varint()?).ok()?) } else { None };
+    let until = if has_snapshots { Some(i64::try_from(body.varint()?).ok()?) } else { None };
+    let mark = if has_mark { Some(Fingerprint(body.array()?)) } else { None };
+    let snapshots_until = until.map(|offset| SnapshotsEnd { offset, mark });
     let place = RecordPosition {
         offset,
         leader_epoch,

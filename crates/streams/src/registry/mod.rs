@@ -27,7 +27,7 @@ use crate::resource::Resource;
 use crate::resource::qos::QualityOfService;
 use crate::source::look_back::LookBackCache;
 use crate::time;
-use store::{Restored, Unreadable};
+use store::{Creation, Restored, Unreadable};
 pub(crate) use warnings::Checker;
 
 /// A stream's state, as broadcast to its connections.
@@ -48,9 +48,7 @@ pub(crate) enum Notice {
 pub(crate) struct Stream {
     pub(crate) name: String,
     pub(crate) resource: Resource,
-    /// Whether the source already hid a part of the trail when the stream was created. The stream
-    /// then never starts a consumer there (rule R12).
-    pub(crate) skips_hidden_history: bool,
+    pub(crate) creation: Creation,
     pub(crate) checker: Checker,
     pub(crate) look_back: LookBackCache,
     notice: watch::Sender<Notice>,
@@ -115,11 +113,11 @@ impl SessionStatus {
 }
 
 impl Stream {
-    pub(crate) fn new(name: &str, resource: Resource, skips_hidden_history: bool) -> Arc<Self> {
+    pub(crate) fn new(name: &str, resource: Resource, creation: Creation) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
             resource,
-            skips_hidden_history,
+            creation,
             checker: Checker::default(),
             look_back: LookBackCache::default(),
             notice: watch::Sender::new(Notice::Open),
@@ -245,8 +243,7 @@ impl Registry {
         *self.unreadable.write() = stored.unreadable.into_iter().map(named).collect();
         for stream in stored.streams {
             let is_same = |known: Arc<Stream>| {
-                known.resource == stream.resource
-                    && known.skips_hidden_history == stream.skips_hidden_history
+                known.resource == stream.resource && known.creation == stream.creation
             };
             if !self.get(&stream.name).is_ok_and(is_same) {
                 self.put(stream);

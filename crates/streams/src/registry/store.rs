@@ -22,8 +22,22 @@ const VERSION: u8 = 1;
 struct Stored {
     v: u8,
     stream: Value,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    skips_hidden_history: bool,
+    #[serde(flatten)]
+    creation: Creation,
+}
+
+/// The properties that a stream gets when it is created, and keeps while it reads the same topic.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Creation {
+    /// Whether the source already hid a part of the trail. The stream then never starts a consumer
+    /// there (rule R12).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) skips_hidden_history: bool,
+    /// Whether tokens identify the record with which their snapshots end. An older stream must
+    /// keep the tokens that it has issued (rule S1).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) fingerprints_snapshots: bool,
 }
 
 /// A stored stream that this release cannot read. Requests for it are rejected; other streams are
@@ -152,17 +166,13 @@ pub(crate) fn parse_stream(name: &str, record: &ReadRecord) -> Result<Arc<Stream
     }
     let resource =
         Resource::parse(&stored.stream).map_err(|problems| Problem::summary(&problems))?;
-    Ok(Stream::new(name, resource, stored.skips_hidden_history))
+    Ok(Stream::new(name, resource, stored.creation))
 }
 
 /// Stores a stream, and returns once it is durable.
 pub(crate) async fn store(log: &dyn Log, topic: &str, stream: &Stream) -> Result<(), KafkaError> {
-    let Stream { name, resource, skips_hidden_history, .. } = stream;
-    let stored = Stored {
-        v: VERSION,
-        stream: resource.to_json(),
-        skips_hidden_history: *skips_hidden_history,
-    };
+    let Stream { name, resource, creation, .. } = stream;
+    let stored = Stored { v: VERSION, stream: resource.to_json(), creation: *creation };
     // A JSON value always serialises.
     log.put(topic, name, Some(serde_json::to_vec(&stored).unwrap_or_default())).await
 }

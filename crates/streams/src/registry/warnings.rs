@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use highwater_cdc::rules::{self, OldValues, Warning};
+use highwater_cdc::rules::{OldValues, Review, SourceCatalog, Warning};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::config::{OldValuesOf, StreamsConfig};
+use crate::config::StreamsConfig;
 use crate::resource::Resource;
 use crate::source::schema_cache::SchemaCache;
 
@@ -24,16 +24,27 @@ struct LatestCheck {
     warnings: Vec<String>,
 }
 
-struct SourceAnswer {
-    received: Instant,
-    /// `None` if the source did not answer.
-    tables: Option<Vec<OldValues>>,
+/// A source's latest answer to one question, with its time.
+#[derive(Default)]
+struct SourceAnswer<T>(Mutex<Option<(Instant, Option<T>)>>);
+
+impl<T: Clone> SourceAnswer<T> {
+    /// Awaits `question` unless the answer is recent. Returns `None` if the source did not answer.
+    async fn get(&self, question: impl Future<Output = Option<T>>) -> Option<T> {
+        let mut last = self.0.lock().await;
+        if last.as_ref().is_none_or(|(received, _)| received.elapsed() >= CACHE_TIME) {
+            let answer = timeout(SOURCE_TIMEOUT, question).await.ok().flatten();
+            *last = Some((Instant::now(), answer));
+        }
+        last.as_ref()?.1.clone()
+    }
 }
 
 /// The checker of one stream's rules and masks.
 #[derive(Default)]
 pub(crate) struct Checker {
-    source: Mutex<Option<SourceAnswer>>,
+    old_values: SourceAnswer<Vec<OldValues>>,
+    catalog: SourceAnswer<SourceCatalog>,
     latest: parking_lot::Mutex<LatestCheck>,
 }
 
@@ -54,54 +65,55 @@ impl Checker {
         config: &StreamsConfig,
     ) -> Vec<Warning> {
         let started = Some(Instant::now());
-        let found = self.check(resource, schemas, config).await;
+        let found = self.review(resource, schemas, config).await.warnings;
         let warnings = found.iter().map(|warning| warning.what.clone()).collect();
         *self.latest.lock() = LatestCheck { started, warnings };
         found
     }
 
-    async fn check(
+    pub(crate) async fn review(
         &self,
         resource: &Resource,
         schemas: &SchemaCache,
         config: &StreamsConfig,
-    ) -> Vec<Warning> {
+    ) -> Review {
         let Resource { rules, masks, .. } = resource;
         if masks.is_empty() && rules.is_empty() {
-            return Vec::new();
+            return Review::default();
         }
         let source = resource.source();
         let tables = match schemas.tables_of(&source).await {
             Ok(Some(tables)) => tables,
-            Ok(None) => return Vec::new(),
+            Ok(None) => return Review::default(),
             Err(error) => {
                 let what = format!("the masks and rules could not be checked: {error}");
-                return vec![Warning::new(Warning::UNMATCHED, what)];
+                let mut review = Review::default();
+                review.warnings.push(Warning::new(Warning::UNMATCHED, what));
+                return review;
             }
         };
-        let mut warnings = rules::warnings(rules, masks, &tables);
-        if let Some(modes) = (config.modes_of)(&source.topic) {
-            warnings.extend(rules.encoded_columns(&tables, &modes));
-        }
-        if rules.tests_columns() {
-            match self.old_values(source.topic, &config.old_values_of).await {
-                Some(partial) => warnings.extend(rules.undecidable(&tables, &partial)),
-                None => {
-                    let what = "the source did not answer, so it is unknown whether it logs the old \
-                                values that the rules need";
-                    warnings.push(Warning::new(Warning::UNDECIDABLE, what.to_owned()));
-                }
+        let partial = match rules.tests_columns() {
+            true => {
+                self.old_values
+                    .get(async { (config.old_values_of)(source.topic.clone()).await })
+                    .await
             }
+            false => Some(Vec::new()),
+        };
+        let catalog = match &config.baselines {
+            Some(sources) if partial.is_some() && rules.needs_catalog(&tables) => {
+                self.catalog.get(sources.catalog(&source.topic)).await
+            }
+            _ => Some(SourceCatalog::default()),
+        };
+        let is_answered = partial.is_some() && catalog.is_some();
+        let mut review = Review::of(rules, masks, &tables, &catalog.unwrap_or_default());
+        if let Some(modes) = (config.modes_of)(&source.topic) {
+            review.reject(rules.encoded_columns(&tables, &modes));
         }
-        warnings
-    }
-
-    async fn old_values(&self, topic: String, ask: &OldValuesOf) -> Option<Vec<OldValues>> {
-        let mut last = self.source.lock().await;
-        if last.as_ref().is_none_or(|answer| answer.received.elapsed() >= CACHE_TIME) {
-            let report = timeout(SOURCE_TIMEOUT, ask(topic)).await.ok().flatten();
-            *last = Some(SourceAnswer { received: Instant::now(), tables: report });
-        }
-        last.as_ref()?.tables.clone()
+        review.warnings.extend(rules.passing_tables(&tables, &[&source.topic]));
+        review.warnings.extend(rules.undecidable(&tables, &partial.unwrap_or_default()));
+        review.warnings.extend((!is_answered).then(Warning::unanswered));
+        review
     }
 }

@@ -13,7 +13,9 @@ use tokio::time::Instant;
 
 use crate::fanout::chunk::ReadState;
 use crate::fanout::log_status::LogStatus;
+use crate::pipeline::stream_context::StreamContext;
 use crate::resource::metafields::Meta;
+use crate::source::stale_tables::StaleTables;
 use crate::time;
 
 /// The heartbeats of one connection.
@@ -84,4 +86,16 @@ pub(crate) fn record(
         record[name(Meta::Pos)] = json!(pos);
     }
     record
+}
+
+/// Adds those of the `stale` tables that the connection receives to a heartbeat's `capture`.
+pub(super) fn add_stale_tables(record: &mut Value, context: &StreamContext, stale: &StaleTables) {
+    let received = stale.iter().filter(|(table, aliases)| {
+        context.redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table))
+            && context.rules.selects_table(table, aliases.as_ref())
+    });
+    let names: Vec<_> = received.map(|(table, _)| table).collect();
+    if !names.is_empty() {
+        record["capture"]["stale"] = json!(names);
+    }
 }

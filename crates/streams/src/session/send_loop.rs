@@ -115,7 +115,16 @@ impl<'a> SendLoop<'a> {
         let Session { group, service, context, .. } = self.session;
         let status =
             group.log_status.get(&*service.log, &service.config.writer_of, context, edges).await;
-        self.tell([heartbeat::record(op_type, reading, edges, &status)]).await
+        let mut record = heartbeat::record(op_type, reading, edges, &status);
+        if let Some(baselines) =
+            service.config.baselines.as_ref().filter(|_| status.capture.is_object())
+        {
+            let stale =
+                Box::pin(service.stale_tables.get(&context.source, baselines, &service.schemas))
+                    .await;
+            heartbeat::add_stale_tables(&mut record, context, &stale);
+        }
+        self.tell([record]).await
     }
 
     async fn send(&mut self, chunk: &Chunk) -> Result<(), CloseReason> {

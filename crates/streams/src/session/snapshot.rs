@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::api_error::ApiError;
 use crate::pipeline::snapshot_start::SnapshotStart;
 use crate::pipeline::stream_context::StreamContext;
+use crate::position::token::SnapshotsEnd;
 use crate::registry::{Notice, Stream};
 use crate::service::Service;
 
@@ -69,7 +70,7 @@ impl Snapshots<'_> {
 
     /// Returns the first offset at which the stream may start a consumer.
     pub(super) async fn floor(&self) -> Result<i64, ApiError> {
-        match self.stream.skips_hidden_history {
+        match self.stream.creation.skips_hidden_history {
             true => match self.hidden_before().await? {
                 i64::MAX => Err(pending("the source has yet to start with its new settings")),
                 offset => Ok(offset),
@@ -119,9 +120,15 @@ impl Snapshots<'_> {
     }
 
     /// Restores the state of a consumer that continues at the offset `next`.
-    pub(super) async fn resume(&self, until: i64, next: i64) -> Result<SnapshotStart, ApiError> {
-        let filter = match next < until {
-            true => search(self.baselines()?.resume(&self.context.source.topic, until)).await?,
+    pub(super) async fn resume(
+        &self,
+        until: SnapshotsEnd,
+        next: i64,
+    ) -> Result<SnapshotStart, ApiError> {
+        let filter = match next < until.offset {
+            true => {
+                search(self.baselines()?.resume(&self.context.source.topic, until.offset)).await?
+            }
             false => Filter::default(),
         };
         Ok(SnapshotStart { until, filter })

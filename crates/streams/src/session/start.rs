@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use highwater_cdc::decode::DedupState;
+use highwater_cdc::decode::{DedupState, Operation};
 use highwater_kafka::{KafkaError, ListedOffset, OffsetSpec, ReadRecord, Watermarks};
 use jiff::Timestamp;
 use serde_json::json;
@@ -19,11 +19,12 @@ use crate::pipeline::bounds::{self, Bounds};
 use crate::pipeline::snapshot_start::SnapshotStart;
 use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::transaction::Transactions;
+use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
 use crate::position::resume::{self, Decision, Epoch, LogState, RecordAtOffset};
 use crate::position::shard::Shard;
 use crate::position::time_lookup::{self, Lookup};
-use crate::position::token::{RecordPosition, TokenError};
+use crate::position::token::{RecordPosition, SnapshotsEnd, TokenError};
 use crate::resource::qos::OnGone;
 use crate::source::cursor::LastRead;
 use crate::source::log::{Log, OFFSET_OUT_OF_RANGE, TopicPartition, decode};
@@ -174,6 +175,11 @@ impl<'a> StartResolver<'a> {
                 .await;
         }
         self.end = self.end.max(until);
+        let mark = match snapshots.stream.creation.fingerprints_snapshots {
+            true => self.mark_before(until).await?,
+            false => None,
+        };
+        let until = SnapshotsEnd { offset: until, mark };
         Ok(Start {
             dedup: snapshots.dedup_at(found.offset).await?,
             snapshots: Some(SnapshotStart { until, filter: found.filter }),
@@ -261,15 +267,49 @@ impl<'a> StartResolver<'a> {
             }
         }?;
         if let Some(until) = place.snapshots_until {
-            let edges = self.asked_edges().await?;
-            if edges.last_stable < until {
-                let last = RecordPosition { offset: until - 1, ..place };
-                return Err(position_refused(stream, &last, Decision::AheadOfLog, edges));
-            }
+            self.confirm_snapshots(&place, until, start.begin.offset).await?;
             let snapshots = self.snapshots.ok_or_else(snapshot::unsupported)?;
             start.snapshots = Some(snapshots.resume(until, start.begin.offset).await?);
         }
         Ok(start)
+    }
+
+    /// Fails if the log has lost snapshots that a consumer at `next` has yet to read. The consumer
+    /// has skipped the earlier changes of their tables, and would never get those rows.
+    async fn confirm_snapshots(
+        &mut self,
+        place: &RecordPosition,
+        until: SnapshotsEnd,
+        next: i64,
+    ) -> Result<(), ApiError> {
+        let edges = self.asked_edges().await?;
+        let is_expected = |found| until.mark.is_none_or(|mark| mark == found);
+        let decision = if edges.last_stable < until.offset {
+            Decision::AheadOfLog
+        } else if next >= until.offset
+            || self.mark_before(until.offset).await?.is_some_and(is_expected)
+        {
+            return Ok(());
+        } else {
+            Decision::HistoryChanged
+        };
+        let last = RecordPosition { offset: until.offset - 1, ..*place };
+        Err(position_refused(&self.context.stream, &last, decision, edges))
+    }
+
+    /// Returns the fingerprint of the record before `until`, if snapshots can end with it.
+    async fn mark_before(&self, until: i64) -> Result<Option<Fingerprint>, ApiError> {
+        let fetched = self.log.fetch(&self.context.source, until - 1, 1).await;
+        let fetched = fetched.map_err(|error| self.unavailable(error))?;
+        let record = fetched.records.first().filter(|record| record.offset == until - 1);
+        Ok(record.and_then(|record| {
+            let change = decode(record).ok()?;
+            matches!(
+                change.operation,
+                Operation::SnapshotBegin | Operation::SnapshotEnd | Operation::Ddl
+            )
+            .then(|| self.context.fingerprint(record, &change))
+        }))
     }
 
     /// Describes the topic's oldest and newest records, or returns `None` if they cannot be read

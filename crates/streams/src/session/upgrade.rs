@@ -87,7 +87,7 @@ pub(crate) async fn open(
     );
     let mut context =
         StreamContext::of(&stream.name, &topic, resource, sight, request.shard, aliases);
-    context.skips_hidden_history = stream.skips_hidden_history;
+    context.skips_hidden_history = stream.creation.skips_hidden_history;
     let context = Arc::new(context);
     let granted = highwater_access::Resource::Stream(&stream.name);
     let may_read = pass.as_ref().is_none_or(|pass| pass.allows(Operation::Snapshot, granted));

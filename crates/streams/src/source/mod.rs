@@ -9,3 +9,4 @@ pub(crate) mod log;
 pub(crate) mod look_back;
 pub(crate) mod overlap;
 pub(crate) mod schema_cache;
+pub(crate) mod stale_tables;

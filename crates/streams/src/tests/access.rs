@@ -210,8 +210,12 @@ async fn the_key_of_a_gap_obeys_grants_and_masks() {
 
 #[tokio::test]
 async fn a_comparison_on_an_ungranted_column_reveals_nothing() {
-    for operator in ["lt", "gt"] {
-        let rule = json!({"action": "include", "filter": {"where": {"total": {operator: 99}}}});
+    for (filter, count) in [
+        (json!({"where": {"total": {"lt": 99}}}), 1),
+        (json!({"where": {"total": {"gt": 99}}}), 0),
+        (json!({"columnValues": {"total": [99]}}), 0),
+    ] {
+        let rule = json!({"action": "include", "filter": filter});
         let server =
             Server::with_stream(&rows(1), json!({"requireGrants": true, "rules": [rule]})).await;
         let ann = Ann::new(&["read column public.orders.id"]);
@@ -222,6 +226,6 @@ async fn a_comparison_on_an_ungranted_column_reveals_nothing() {
         let grant = records.last().unwrap()["do"].as_str().unwrap().split('\'').nth(1).unwrap();
         let ann = Ann::new(&[grant]);
         let received = server.entered_with(ann.by_token()).await.backlog("").await;
-        assert_eq!(received.len(), usize::from(operator == "lt"));
+        assert_eq!(received.len(), count);
     }
 }

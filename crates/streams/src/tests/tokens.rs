@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::trails::hw;
 use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
-use crate::position::token::{RecordPosition, Sealer, TokenError};
+use crate::position::token::{RecordPosition, Sealer, SnapshotsEnd, TokenError};
 use crate::resource::contract::ContractHash;
 use crate::resource::qos::QualityOfService;
 use crate::source::log::TopicPartition;
@@ -162,7 +162,8 @@ proptest! {
         lanes in proptest::collection::vec((".{0,9}", ".{0,40}", any::<u64>(), any::<u32>()), 0..6),
     ) {
         let place = RecordPosition { grants: Some(u64::MAX), vacant: 300,
-            shard: crate::position::shard::Shard::parse("200/1024"), snapshots_until: Some(i64::MAX),
+            shard: crate::position::shard::Shard::parse("200/1024"),
+            snapshots_until: Some(SnapshotsEnd { offset: i64::MAX, mark: Some(Fingerprint(contract)) }),
             offset,
             leader_epoch,
             contract: ContractHash(contract),
@@ -191,7 +192,8 @@ proptest! {
 
 #[test]
 fn shard_and_snapshot_fields_have_a_stable_layout() {
-    let (shard, snapshots_until) = (crate::position::shard::Shard::parse("1/3"), Some(300));
+    let shard = crate::position::shard::Shard::parse("1/3");
+    let snapshots_until = Some(SnapshotsEnd { offset: 300, mark: None });
     let mut body = Vec::new();
     let place = RecordPosition { shard, snapshots_until, ..place() };
     crate::position::token::write_body(&mut body, &place, &DedupState::default());

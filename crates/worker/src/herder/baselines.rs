@@ -12,6 +12,8 @@ use highwater_cdc::baseline::{
     self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SnapshotIndex, SourceTables,
 };
 use highwater_cdc::repair::Repair;
+use highwater_cdc::rules::{CATALOG_REPORT, SourceCatalog};
+use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind, Routing, schema_topic};
@@ -203,6 +205,23 @@ impl Herder {
         Ok(Some(Source { pipeline, report, ancestors, asked_at, answered_at: Instant::now() }))
     }
 
+    /// Returns the described tables whose changes the trail no longer receives.
+    async fn uncaptured_tables(&self, topic: &str) -> Option<Vec<String>> {
+        // The descriptions come first, so that the report has every table that was added before.
+        let described =
+            table_descriptions(&self.shared.cluster, &schema_topic(topic)).await.ok()?;
+        let described = SchemaHistory::new(described).current();
+        let report = self.trail_source(topic).await.ok()??.report;
+        let captured = report.tables?;
+        // A partitioned table is described, although only its partitions have records.
+        let parents = described.iter().flat_map(|table| &table.identity.parents);
+        let parents: BTreeSet<_> = parents.map(|parent| &parent.table).collect();
+        let is_followed = |name: &String| {
+            report.takes_requests && (captured.contains_key(name) || parents.contains(name))
+        };
+        Some(described.iter().map(|it| &it.table).filter(|it| !is_followed(it)).cloned().collect())
+    }
+
     async fn request_baseline(
         &self,
         trail: &mut Trail,
@@ -356,6 +375,25 @@ impl Baselines for Herder {
 
     async fn hidden_before(&self, topic: &str) -> Result<i64, ConnectorError> {
         self.hidden_history(topic).await.map(HiddenHistory::end)
+    }
+
+    async fn stale_tables(&self, topic: &str) -> Vec<String> {
+        let Some(source) = self.source_writing(topic) else { return Vec::new() };
+        let mut tables = Box::pin(self.uncaptured_tables(topic)).await.unwrap_or_default();
+        // A task on another server has its status only as JSON.
+        let tasks = self.status(&source.name).map(|status| status.tasks_json("", None));
+        for task in tasks.unwrap_or_default() {
+            let stale = task["highwater"]["stale_tables"].as_array().into_iter().flatten();
+            tables.extend(stale.filter_map(|entry| entry["table"].as_str()).map(str::to_owned));
+        }
+        tables
+    }
+
+    async fn catalog(&self, topic: &str) -> Option<SourceCatalog> {
+        match self.source_writing(topic) {
+            Some(source) => self.source_report(&source.name, CATALOG_REPORT).await,
+            None => Some(SourceCatalog::default()),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_api::edits::EditQuery;
 use highwater_connector::{
     Attempt, ConnectorError, Finding, Problem, Receipt, Severity, SinkContext, SinkRecord,
     TopicPartition,
@@ -61,19 +62,18 @@ impl Herder {
         }
     }
 
-    /// Validates and describes a patch. With `connects`, also checks the source or target.
+    /// Validates and describes a patch. On request, also checks the source or target.
     ///
     /// # Errors
-    /// The connector does not exist, its revision is not the `expected` one, or the log fails.
+    /// The connector does not exist, its revision is not the expected one, or the log fails.
     pub(crate) async fn plan_edit(
         &self,
         name: &str,
         patch: &Patch,
-        expected: Option<&str>,
-        connects: bool,
+        options: &EditQuery,
     ) -> Result<EditPlan, Refusal> {
         let revision = self.revision(name);
-        let stored = debezium::as_given(&self.properties_at(name, expected)?);
+        let stored = debezium::as_given(&self.properties_at(name, options.revision.as_deref())?);
         let mut wanted = patched(stored.clone(), patch);
         let planned = self.judged(name, &mut wanted).await;
         let mut edit = EditPlan {
@@ -91,7 +91,10 @@ impl Herder {
         edit.warnings =
             self.effects(&plan, Reconfiguration { before: &stored, after: &wanted }).await;
         edit.warnings.extend(plan.warnings());
-        if connects {
+        if options.strict && wanted.get(Self::RULES) != stored.get(Self::RULES) {
+            edit.problems.extend(Self::rule_problem(&self.review_rules(&plan).await));
+        }
+        if options.connect {
             edit.warnings.extend(self.sink_warnings(&plan).await.into_iter().map(|it| it.what));
             let findings = match plan.sink() {
                 Some(sink) => Box::pin(self.check_target(sink)).await,

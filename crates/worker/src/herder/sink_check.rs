@@ -1,81 +1,134 @@
 //! Checks a sink's settings against the tables of the topics that it reads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::encode::ValueModes;
-use highwater_cdc::rules::{self, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Rules, Warning};
+use highwater_cdc::rules::{
+    CATALOG_REPORT, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Review, Rules, SourceCatalog,
+    Warning,
+};
 use highwater_connector::{OwnRecord, Problem, Replay, SideTopics as _, TableDescription};
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::{Herder, Refusal};
 use crate::config::ownership;
-use crate::plan::{Plan, SourcePipeline};
+use crate::plan::{Plan, SinkPipeline, SourcePipeline};
+use crate::plugins::Properties;
 
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Herder {
-    /// Returns the warnings that are errors for a sink that keeps a copy: without the old row, it cannot
-    /// complete a row that enters its rules.
-    pub(crate) fn copy_problems(plan: &Plan, warnings: &[Warning]) -> Vec<Problem> {
-        let keeps_copy = || {
-            plan.sink().is_some_and(|sink| {
-                matches!(sink.connector.replay(&sink.config), Replay::Reread { .. })
-            })
-        };
-        let fixes: BTreeSet<&str> = warnings.iter().filter_map(|it| it.sql.as_deref()).collect();
-        if fixes.is_empty() || !keeps_copy() {
-            return Vec::new();
+    /// The setting that has a sink's rules.
+    pub(crate) const RULES: &str = "http.rules";
+
+    /// Rejects new rules of a sink that keeps a copy, if they need old rows that are not logged.
+    pub(super) async fn check_copy(
+        &self,
+        sink: &SinkPipeline,
+        wanted: &Properties,
+        stored: Option<&Properties>,
+    ) -> Result<(), Vec<Problem>> {
+        let is_kept = |key: &str| stored.is_some_and(|stored| stored.get(key) == wanted.get(key));
+        let Some(given) = sink.connector.rules(&sink.config) else { return Ok(()) };
+        let rules = Rules::from_json(&given.rules).unwrap_or_default();
+        if !rules.filters_values()
+            || [Self::RULES, "http.mode", "topics"].into_iter().all(is_kept)
+            || !matches!(sink.connector.replay(&sink.config), Replay::Reread { .. })
+        {
+            return Ok(());
         }
-        let what = format!(
-            "tests columns whose old values the source does not log, which a copy needs; run in the \
-         source database: {}",
-            Vec::from_iter(fixes).join(" ")
-        );
-        vec![Problem::new("http.rules", what)]
+        let topics = self.topics_read(sink).await.unwrap_or_default();
+        for name in self.sources_writing(&topics).into_keys() {
+            let catalog = self.source_report(&name, CATALOG_REPORT).await;
+            if let Some(what) = catalog.and_then(|catalog| rules.copy_problem(&catalog)) {
+                return Err(vec![Problem::new(Self::RULES, what)]);
+            }
+        }
+        Ok(())
     }
 
-    /// Returns the warnings about a sink's rules and masks (rule U5). Other checks report a log or a
-    /// source that is unavailable.
+    /// Returns the problem for which a strict validation rejects a sink's rules.
+    pub(crate) fn rule_problem(review: &Review) -> Option<Problem> {
+        review.rejection().map(|what| Problem::new(Self::RULES, format!("is invalid: {what}")))
+    }
+
+    /// Returns the warnings about a sink's rules and masks (rule U5).
     pub(crate) async fn sink_warnings(&self, plan: &Plan) -> Vec<Warning> {
+        self.review_rules(plan).await.warnings
+    }
+
+    /// Checks a sink's rules and masks. Other checks report a log that is unavailable.
+    pub(crate) async fn review_rules(&self, plan: &Plan) -> Review {
         timeout(TIMEOUT, Box::pin(self.check_rules(plan))).await.ok().flatten().unwrap_or_default()
     }
 
-    async fn check_rules(&self, plan: &Plan) -> Option<Vec<Warning>> {
+    async fn check_rules(&self, plan: &Plan) -> Option<Review> {
         let sink = plan.sink()?;
         let given = sink.connector.rules(&sink.config)?;
         // The sink has validated both lists, so only an empty one is rejected here.
         let rules = Rules::from_json(&given.rules).unwrap_or_default();
         let masks = Masks::from_json(&given.masks).unwrap_or_default();
-        let mut sources = BTreeMap::new();
-        for partition in sink.partitions(&self.shared.cluster.admin).await.ok()? {
-            sources.extend(
-                self.source_writing(&partition.topic).map(|source| (source.name.clone(), source)),
-            );
-        }
-        let (mut all_tables, mut warnings) = (Vec::new(), Vec::new());
-        for (name, source) in sources {
+        let topics = self.topics_read(sink).await?;
+        let (mut all_tables, mut catalog) = (Vec::new(), SourceCatalog::default());
+        let (mut warnings, mut encoded) = (Vec::new(), Vec::new());
+        for (name, source) in self.sources_writing(&topics) {
             let mut lineage = Lineage::default();
             for description in self.described_tables(&source).await.ok()? {
                 lineage.add(Arc::new(description));
             }
             let tables = lineage.all();
-            if rules.tests_columns()
-                && let Ok(Ok(report)) =
-                    timeout(SOURCE_TIMEOUT, self.report(&name, OLD_VALUES_REPORT)).await
-                && let Ok(partial) = serde_json::from_value::<Vec<OldValues>>(report)
-            {
-                warnings.extend(rules.undecidable(&tables, &partial));
+            if rules.tests_columns() {
+                let ask = async {
+                    let partial: Vec<OldValues> =
+                        self.source_report(&name, OLD_VALUES_REPORT).await?;
+                    if rules.needs_catalog(&tables) {
+                        let own: SourceCatalog = self.source_report(&name, CATALOG_REPORT).await?;
+                        catalog.tables.extend(own.tables);
+                    }
+                    Some(rules.undecidable(&tables, &partial))
+                };
+                warnings.extend(ask.await.unwrap_or_else(|| vec![Warning::unanswered()]));
             }
             if let Ok(Some(modes)) = ValueModes::read(&source.config, true) {
-                warnings.extend(rules.encoded_columns(&tables, &modes));
+                encoded.extend(rules.encoded_columns(&tables, &modes));
             }
             all_tables.extend(tables);
         }
-        warnings.extend(rules::warnings(&rules, &masks, &all_tables));
-        (!all_tables.is_empty()).then_some(warnings)
+        let mut review = Review::of(&rules, &masks, &all_tables, &catalog);
+        review.reject(encoded);
+        review.warnings.extend(warnings);
+        let topics: Vec<_> = topics.iter().map(|topic| &**topic).collect();
+        review.warnings.extend(rules.passing_tables(&all_tables, &topics));
+        (!all_tables.is_empty()).then_some(review)
+    }
+
+    async fn topics_read(&self, sink: &SinkPipeline) -> Option<Vec<Arc<str>>> {
+        let partitions = sink.partitions(&self.shared.cluster.admin).await.ok()?;
+        Some(partitions.into_iter().map(|partition| partition.topic).collect())
+    }
+
+    fn sources_writing(&self, topics: &[Arc<str>]) -> BTreeMap<String, Arc<SourcePipeline>> {
+        let sources = topics.iter().filter_map(|topic| self.source_writing(topic));
+        sources.map(|source| (source.name.clone(), source)).collect()
+    }
+
+    /// Returns a source's report, which is empty if it has none of that name. Returns `None` if the
+    /// source does not answer.
+    pub(super) async fn source_report<T: DeserializeOwned + Default>(
+        &self,
+        name: &str,
+        report: &str,
+    ) -> Option<T> {
+        // A password that is also a table's name would otherwise be removed from that name.
+        match timeout(SOURCE_TIMEOUT, Box::pin(self.unredacted_report(name, report))).await.ok()? {
+            Ok((_, report)) => serde_json::from_value(report).ok(),
+            Err(Refusal::Unknown(..)) => Some(T::default()),
+            Err(_) => None,
+        }
     }
 
     /// Reads a source's table descriptions in the order of their topic, which shows the renames.

@@ -85,6 +85,7 @@ impl Herder {
         size_limits::check_record_limits(properties, stored.as_ref())?;
         if let Some(sink) = plan.sink() {
             Box::pin(self.check_transforms(sink)).await?;
+            Box::pin(self.check_copy(sink, properties, stored.as_ref())).await?;
         }
         let (was_chosen, is_chosen) =
             (stored.as_ref().map(debezium::is_chosen), debezium::is_chosen(properties));

@@ -93,6 +93,9 @@ pub(crate) struct Validation {
     /// receives masked secrets.
     #[serde(default, deserialize_with = "truth")]
     compare: bool,
+    /// Whether a rule that cannot work as written is an error, and not only a warning.
+    #[serde(default, deserialize_with = "truth")]
+    strict: bool,
 }
 
 pub(crate) async fn validate(
@@ -125,8 +128,9 @@ pub(crate) async fn validate(
     let mut problems = planned.as_ref().err().cloned().unwrap_or_default();
     let mut rule_warnings = Vec::new();
     if let Ok(plan) = &planned {
-        rule_warnings = herder.sink_warnings(plan).await;
-        problems.extend(Herder::copy_problems(plan, &rule_warnings));
+        let review = herder.review_rules(plan).await;
+        problems.extend(Herder::rule_problem(&review).filter(|_| query.strict));
+        rule_warnings = review.warnings;
     }
     if !problems.is_empty() {
         // Replaced whole, because a shortened value could hide a password from the masking.

@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use super::task::DatabaseTask;
 use super::{DatabaseSource, State, StoredOffset};
 use crate::baseline;
+use crate::rules::CATALOG_REPORT;
 use crate::settings::{signals_topic, state_topic};
 use crate::source::{
     Plan, Result, baseline_report, pending_requests, plan_action, snapshot_report,
@@ -195,6 +196,11 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
         offset: Option<&SourceOffset>,
         topics: &dyn SideTopics,
     ) -> Result<Option<Value>> {
+        if name == CATALOG_REPORT {
+            return Ok(S::rule_catalog(self.settings(config)?)
+                .await?
+                .map(|catalog| json!(catalog)));
+        }
         if name != "snapshot" && name != baseline::REPORT {
             return Ok(None);
         }

@@ -17,6 +17,7 @@ use highwater_connector::{
 use super::{Context, StateEntry};
 use crate::debezium::Signal;
 use crate::encode::Format;
+use crate::rules::SourceCatalog;
 use crate::source::{CapturedTables, Command, Cursor, Name, Result, SourceSettings, Status};
 use crate::task::journal::Mark;
 use crate::task::request::Arguments;
@@ -122,6 +123,14 @@ pub trait DatabasePlugin: Sized + 'static {
         _settings: Self::Settings,
         _detail: Detail,
     ) -> Result<Option<Definitions>> {
+        Ok(None)
+    }
+
+    /// Reads the facts with which new rules are checked. The default returns `None`.
+    ///
+    /// # Errors
+    /// When the database cannot be queried.
+    async fn rule_catalog(_settings: Self::Settings) -> Result<Option<SourceCatalog>> {
         Ok(None)
     }
 

@@ -17,6 +17,9 @@ use super::args::{Cli, StreamAttributes, StreamCommand};
 use super::connector::configs::read;
 use crate::output::{self, Report};
 
+/// The attributes that a patch replaces whole.
+const LISTS: [&str; 2] = ["rules", "masks"];
+
 pub(crate) async fn run(cli: &Cli, command: &StreamCommand) -> Result<(), CommandError> {
     let api = Api::of(cli)?;
     let report = match command {
@@ -111,7 +114,7 @@ async fn create(api: &Api, given: &StreamAttributes) -> Result<Report, CommandEr
     let answer = api.call(Method::POST, &stream_path(name), Some(&body)).await?;
     let source = reads(&answer["response"]["source"]);
     let done = format!("created, reads {source}; follow it with `highwater stream tail {name}`");
-    Ok(stored(name, &done, &answer))
+    Ok(stored(name, &done, &answer, Vec::new()))
 }
 
 async fn patch(
@@ -120,7 +123,8 @@ async fn patch(
     unset: &[String],
 ) -> Result<Report, CommandError> {
     let mut body = attributes(given)?;
-    let current = match unset.is_empty() {
+    let replaces_list = LISTS.iter().any(|list| body.contains_key(*list));
+    let current = match unset.is_empty() && !replaces_list {
         true => Value::Null,
         false => api.get(&stream_path(&given.name)).await?["response"].take(),
     };
@@ -145,14 +149,29 @@ async fn patch(
         }
     }
     let answer = api.call(Method::PATCH, &stream_path(&given.name), Some(&body.into())).await?;
-    Ok(stored(&given.name, "changed", &answer))
+    Ok(stored(&given.name, "changed", &answer, dropped(&current, &answer["response"])))
+}
+
+/// Returns a warning for each list of which a patch has removed items.
+fn dropped(before: &Value, after: &Value) -> Vec<String> {
+    let warning = |list: &str| {
+        let mut gone = output::items(&before[list]).to_vec();
+        gone.retain(|item| !output::items(&after[list]).contains(item));
+        (!gone.is_empty()).then(|| {
+            format!(
+                "the patch replaced all {list}, and dropped these: {}; to keep one, repeat it",
+                json!(gone)
+            )
+        })
+    };
+    LISTS.into_iter().filter_map(warning).collect()
 }
 
 /// Reports a stream that was created or changed, with the server's warnings.
-fn stored(name: &str, done: &str, answer: &Value) -> Report {
+fn stored(name: &str, done: &str, answer: &Value, own_warnings: Vec<String>) -> Report {
     let mut text = format!("stream {name}: {done}");
-    let warnings: Vec<&Value> =
-        output::items(&answer["messages"]).iter().map(|it| &it["title"]).collect();
+    let messages = output::items(&answer["messages"]).iter().map(|it| it["title"].clone());
+    let warnings: Vec<Value> = own_warnings.into_iter().map(Value::from).chain(messages).collect();
     text.extend(warnings.iter().map(|warning| format!("\nwarning  {}", output::plain(warning))));
     let mut document = answer["response"].clone();
     if !warnings.is_empty() {

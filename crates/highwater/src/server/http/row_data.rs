@@ -1,14 +1,44 @@
 //! Masks the row keys and values that are quoted in HTTP responses, such as in error messages. Only
-//! administrators see them.
+//! administrators see them. Also hides the settings of a webhook that can hold values or tokens.
 
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use highwater_access::{Session, sees_row_data};
+use highwater_access::{Operation, Resource, Session, sees_row_data};
 use highwater_cdc::skip::SKIP_ROWS;
 use highwater_connector::text::{ROW_DATA_HIDDEN, ROW_DATA_START, hide_row_data, show_row_data};
+use highwater_control::kind::origin;
 use highwater_reports::response::Verbatim;
 use serde_json::Value;
+
+const WEBHOOK_URL: &str = "http.url";
+
+/// A rule can quote values, and a URL's path or query is often the receiver's only secret.
+const PRIVATE_SETTINGS: [&str; 3] = [WEBHOOK_URL, "http.url.path", "http.rules"];
+
+/// It is not valid in any of those settings, so a configuration that has it cannot be stored.
+const HIDDEN: &str = "[hidden]";
+
+/// Hides the private settings in each configuration that the user may not change.
+fn hide_settings(document: &mut Value, pass: &Session) {
+    match document {
+        Value::Array(items) => items.iter_mut().for_each(|item| hide_settings(item, pass)),
+        Value::Object(config) if config.contains_key("connector.class") => {
+            let name = config.get("name").and_then(Value::as_str).unwrap_or("*");
+            if pass.allows(Operation::AlterConfigs, Resource::Connector(name)) {
+                return;
+            }
+            for key in PRIVATE_SETTINGS {
+                if let Some(Value::String(text)) = config.get_mut(key) {
+                    let shown = origin(text).filter(|_| key == WEBHOOK_URL);
+                    *text = shown.map_or(HIDDEN.to_owned(), |origin| format!("{origin} {HIDDEN}"));
+                }
+            }
+        }
+        Value::Object(members) => members.values_mut().for_each(|it| hide_settings(it, pass)),
+        _ => {}
+    }
+}
 
 /// Processes the row data quoted in the strings of a JSON `document`. The data is kept if
 /// `is_shown` is true, and masked otherwise.
@@ -45,11 +75,13 @@ pub(crate) async fn filter_response(response: Response, pass: Option<&Session>) 
     let failed = || StatusCode::INTERNAL_SERVER_ERROR.into_response();
     let Ok(bytes) = axum::body::to_bytes(body, usize::MAX).await else { return failed() };
     let text = String::from_utf8_lossy(&bytes);
-    if !text.contains(ROW_DATA_START) && !text.contains(SKIP_ROWS) {
+    let limited = pass.filter(|pass| !sees_row_data(pass) && text.contains(WEBHOOK_URL));
+    if limited.is_none() && !text.contains(ROW_DATA_START) && !text.contains(SKIP_ROWS) {
         return Response::from_parts(head, Body::from(bytes));
     }
     let Ok(mut document) = serde_json::from_str(&text) else { return failed() };
     filter(&mut document, pass.is_some_and(sees_row_data));
+    limited.inspect(|pass| hide_settings(&mut document, pass));
     head.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(head, document.to_string().into())
 }

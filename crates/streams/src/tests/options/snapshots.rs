@@ -130,6 +130,27 @@ async fn every_position_resumes_on_another_server_after_retention_and_a_newer_ba
 }
 
 #[tokio::test]
+async fn a_position_is_rejected_if_a_restore_has_replaced_the_snapshots_ahead_of_it() {
+    // The first log has another table's mark where the lost one was.
+    for (has_fingerprint, transactions) in [(true, 0), (false, 2)] {
+        let log = history();
+        let server = serve(&log, json!({})).await;
+        let all = server.backlog("begin=snapshot").await;
+        let sealer = log.context(Default::default()).sealer;
+        let (mut place, dedup) = sealer.open(pos(&all[1])).unwrap();
+        let until = place.snapshots_until.as_mut().unwrap();
+        until.mark = until.mark.filter(|_| has_fingerprint);
+        let end = until.offset - 3;
+        let begin = format!("begin={}", sealer.seal(&place, &dedup));
+        assert_eq!(outline(&server.backlog(&begin).await), outline(&all[2..]));
+        log.lag(TRAIL, end);
+        (0..transactions).for_each(|index| transaction(&log, 40 + index));
+        baseline(&log, "orders", 3);
+        assert_eq!(server.refused(&format!("orders?{begin}")).await.1["code"], "history_changed");
+    }
+}
+
+#[tokio::test]
 async fn only_a_missing_snapshot_of_a_received_table_needs_the_grant() {
     let log = log();
     baseline(&log, "orders", 1);

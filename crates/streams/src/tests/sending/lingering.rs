@@ -55,7 +55,9 @@ async fn session(log: Arc<MemoryLog>) -> Session {
     config.limits.fetch_bytes = 1;
     let service = Streams::start_over(log, config).await.unwrap().service;
     let request = ConnectionRequest::parse(&[], QualityOfService::ExactlyOnce).unwrap();
-    upgrade::open(&service, &Stream::new("orders", resource(), false), request, None).await.unwrap()
+    upgrade::open(&service, &Stream::new("orders", resource(), Default::default()), request, None)
+        .await
+        .unwrap()
 }
 
 /// Runs a connection for one second. Returns, for each message that it sent, the time in

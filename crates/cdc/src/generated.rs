@@ -1,0 +1,65 @@
+//! The inputs of generated columns, which a table description carries in its notes.
+//!
+//! A generated column can hold a copy of its inputs, so the masks of streams and webhooks cover it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::TableDescription;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+const MEMBER: &str = "computed_from";
+
+/// The ids of the columns that each generated column reads or has read, by its own id.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Inputs(BTreeMap<String, BTreeSet<String>>);
+
+impl Inputs {
+    /// Notes that the column with the id `column` reads `inputs`.
+    pub fn add(&mut self, column: Option<&String>, inputs: &[String]) {
+        if let Some(column) = column.filter(|_| !inputs.is_empty()) {
+            self.0.entry(column.clone()).or_default().extend(inputs.iter().cloned());
+        }
+    }
+
+    pub(crate) fn of(table: &TableDescription) -> Self {
+        Self(member(table).and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default())
+    }
+
+    /// Adds the inputs of another version, because values outlive the expression that computed them.
+    pub(crate) fn with(mut self, other: &TableDescription) -> Self {
+        for (column, inputs) in Self::of(other).0 {
+            self.0.entry(column).or_default().extend(inputs);
+        }
+        self
+    }
+
+    pub(crate) fn are_in(&self, table: &TableDescription) -> bool {
+        self.0.is_empty() || self.clone().with(table) == Self::of(table)
+    }
+
+    /// Returns the columns that `column` reads, also through other generated columns.
+    pub(crate) fn read_by<'a>(&'a self, column: &'a String) -> BTreeSet<&'a String> {
+        let (mut found, mut waiting) = (BTreeSet::new(), vec![column]);
+        while let Some(next) = waiting.pop() {
+            waiting.extend(self.0.get(next).into_iter().flatten().filter(|id| found.insert(*id)));
+        }
+        found
+    }
+
+    pub(crate) fn notes(&self) -> Option<Value> {
+        (!self.0.is_empty()).then(|| json!({ MEMBER: self.0 }))
+    }
+}
+
+fn member(table: &TableDescription) -> Option<&Value> {
+    table.notes.as_ref()?.get(MEMBER)
+}
+
+pub(crate) fn is_generated(table: &TableDescription, name: &str) -> bool {
+    let inputs = |all: &Value| {
+        let id = table.columns.iter().find(|column| column.name == name)?.id.as_ref()?;
+        all.get(id).map(drop)
+    };
+    member(table).and_then(inputs).is_some()
+}

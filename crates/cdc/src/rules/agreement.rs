@@ -1,0 +1,255 @@
+//! Decides whether a test gives the database's own answer for every value of a column.
+
+use highwater_connector::Column;
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::catalog::SourceColumn;
+use super::comparison::{Comparison, text};
+use super::condition::Operand;
+use super::times::{NANOS_PER_DAY, instant, is_in_calendar, time_of_day, utc_offset};
+use super::value_type::{Family, type_name};
+
+/// The lowest OID of a PostgreSQL type that is not built in.
+const FIRST_USER_OID: u32 = 16_384;
+
+/// The reason why a test can differ from the database's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Doubt {
+    /// The operand is not a value of the type. The field describes a valid one.
+    Operand(&'static str),
+    Order,
+    Equality,
+    Collation,
+    Rounding,
+}
+
+impl Doubt {
+    /// Returns true unless the test differs only for values that are nearly equal to the operand.
+    pub(super) const fn is_mistake(self) -> bool {
+        !matches!(self, Self::Collation | Self::Rounding)
+    }
+
+    /// Describes the effect and the remedy. Viewers may not read the operand, so it is left out.
+    pub(super) fn explanation(self) -> String {
+        const EXACT: &str = "to match the exact text in rows, use columnValues";
+        match self {
+            Self::Operand(valid) => format!("the test can pass or drop any row; write {valid}"),
+            Self::Order => "only the database knows the order of its values; list the wanted \
+                            values, or test another column"
+                .to_owned(),
+            Self::Equality => format!("only the database knows which values are equal; {EXACT}"),
+            Self::Collation => format!(
+                "the rule tells case, accents and trailing spaces apart, which the column's \
+                 collation may not; {EXACT}"
+            ),
+            Self::Rounding => "the database may round a value that is shown as the operand to \
+                               either side of it; use an operand that is exact in binary, such as 0.25"
+                .to_owned(),
+        }
+    }
+}
+
+const LABEL: Doubt = Doubt::Operand("one of the type's labels as a string, in its own case");
+const STRING: Doubt = Doubt::Operand("a string, in double quotes");
+const NUMBER: Doubt = Doubt::Operand("a number, without quotes");
+const BOOLEAN: Doubt = Doubt::Operand("true or false");
+
+fn require(holds: bool, doubt: Doubt) -> Result<(), Doubt> {
+    if holds { Ok(()) } else { Err(doubt) }
+}
+
+/// Returns true if only the catalog shows how the database compares the column.
+pub(super) fn needs_catalog(column: &Column) -> bool {
+    Family::of(column) == Family::Postgres
+        && (Comparison::of(column).is_textual() || is_user_defined(column))
+}
+
+fn is_user_defined(column: &Column) -> bool {
+    let oid = column.type_id.split_once(':').and_then(|(oid, _)| oid.parse().ok());
+    oid >= Some(FIRST_USER_OID)
+}
+
+/// Checks a value of `columnValues`, which must be written as it appears in rows.
+pub(super) fn check_listed(column: &Column, value: &Value) -> Result<(), Doubt> {
+    let Some(text) = text(value) else { return Ok(()) };
+    match column.json_type.as_str() {
+        "number" => require(text.parse::<f64>().is_ok(), NUMBER),
+        "boolean" => require(text.parse::<bool>().is_ok(), BOOLEAN),
+        _ => Ok(()),
+    }
+}
+
+/// One comparison of a `where` member.
+#[derive(Clone, Copy)]
+pub(super) struct Test<'a> {
+    pub(super) column: &'a Column,
+    /// `None` if the catalog was not read. Nothing is then doubted that it might confirm.
+    pub(super) facts: Option<&'a SourceColumn>,
+    pub(super) operand: Operand<'a>,
+}
+
+impl Test<'_> {
+    pub(super) fn check(self) -> Result<(), Doubt> {
+        let Some(source_type) = self.facts.and_then(|facts| facts.base_type.clone()) else {
+            return self.check_type();
+        };
+        let base = Column { source_type, ..self.column.clone() };
+        Test { column: &base, ..self }.check_type()?;
+        if Comparison::of(self.column) != Comparison::Opaque {
+            return Ok(());
+        }
+        // A description names only the domain, so its values are compared as text or as numbers.
+        let is_canonical =
+            || Uuid::try_parse(self.text()).is_ok_and(|it| it.to_string() == self.text());
+        match Comparison::of(&base) {
+            Comparison::Exact => require(self.operand.value.is_number(), NUMBER),
+            _ if self.operand.is_bound => Err(Doubt::Order),
+            Comparison::Text | Comparison::Opaque => Ok(()),
+            Comparison::Uuid if is_canonical() => Ok(()),
+            _ => Err(Doubt::Equality),
+        }
+    }
+
+    fn text(&self) -> &str {
+        text(self.operand.value).unwrap_or_default()
+    }
+
+    fn is_in(&self, family: Family) -> bool {
+        Family::of(self.column) == family
+    }
+
+    fn has_type(&self, names: &[&str]) -> bool {
+        names.contains(&type_name(&self.column.source_type).as_str())
+    }
+
+    fn check_type(self) -> Result<(), Doubt> {
+        let (kind, value) = (Comparison::of(self.column), self.operand.value);
+        let is_comparable = || kind.order(&"0".into(), value).is_some();
+        match kind {
+            Comparison::Boolean if value.is_number() && self.is_in(Family::Postgres) => {
+                Err(BOOLEAN)
+            }
+            Comparison::Boolean => require(is_comparable(), BOOLEAN),
+            Comparison::Exact | Comparison::Float | Comparison::Bits => {
+                require(is_comparable(), NUMBER).and_then(|()| self.check_number(kind))
+            }
+            Comparison::Timestamp => self.check_timestamp(),
+            Comparison::Time => {
+                let valid = Doubt::Operand("a time such as 09:30:00");
+                self.check_clock(time_of_day(self.text()).ok_or(valid)?.0)
+            }
+            Comparison::Uuid => {
+                let is_bare = self.is_in(Family::Postgres) || self.text().len() <= 36;
+                require(is_bare && Uuid::try_parse(self.text()).is_ok(), Doubt::Operand("a UUID"))?;
+                // MariaDB and SQL Server sort by the last group first.
+                require(!(self.operand.is_bound && self.is_in(Family::Collated)), Doubt::Order)
+            }
+            Comparison::Text | Comparison::PaddedText | Comparison::CaselessText => {
+                self.check_text(kind)
+            }
+            Comparison::Opaque => self.check_opaque(),
+        }
+    }
+
+    fn check_number(self, kind: Comparison) -> Result<(), Doubt> {
+        let value = self.operand.value;
+        if value.is_boolean() {
+            return require(self.is_in(Family::Collated) && !self.has_type(&["year"]), NUMBER);
+        }
+        let is_money = self.has_type(&["money"]);
+        let digits = self.text().replace(|letter| is_money && matches!(letter, '$' | ','), "");
+        let number: f64 = digits.parse().map_err(|_| NUMBER)?;
+        if !number.is_finite() {
+            // MySQL reads NaN as zero.
+            return require(!self.is_in(Family::Collated), NUMBER);
+        }
+        if self.is_in(Family::Collated) && self.has_type(&["year"]) {
+            let is_year = number >= 100.0 && number.fract() == 0.0 || *value == 0;
+            return require(is_year, Doubt::Operand("a year of four digits"));
+        }
+        // PostgreSQL rounds an amount to cents, and MySQL compares FLOAT(M,D) within its scale.
+        let scale = match self.column.source_type.split_once(',') {
+            Some((_, rest)) if kind == Comparison::Float => {
+                rest.split(')').next().and_then(|digits| digits.parse::<u8>().ok())
+            }
+            _ => (is_money && self.is_in(Family::Postgres)).then_some(2),
+        };
+        let fits = |scale: u8| format!("{number:.*}", usize::from(scale)).parse() == Ok(number);
+        require(scale.is_none_or(fits), Doubt::Operand("no more decimals than the type has"))?;
+        let is_double = scale.is_none() && self.has_type(&["double", "binary_double"]);
+        if kind != Comparison::Float || is_double {
+            return Ok(());
+        }
+        // The database widens the column, so 0.1 differs from the value that is shown as 0.1. Only
+        // PostgreSQL instead narrows an operand in quotes.
+        let single = number as f32;
+        let is_narrowed = value.is_string() && self.is_in(Family::Postgres);
+        let is_exact = is_narrowed || f64::from(single).to_bits() == number.to_bits();
+        require(is_exact && single.to_string().parse() == Ok(number), Doubt::Rounding)
+    }
+
+    fn check_timestamp(self) -> Result<(), Doubt> {
+        let valid = Doubt::Operand("a date or time such as 2026-07-13 or 2026-07-13 06:00:00");
+        let (text, is_collated) = (self.text(), self.is_in(Family::Collated));
+        match text {
+            "infinity" | "-infinity" => return require(!is_collated, valid),
+            "0000-00-00" | "0000-00-00 00:00:00" => return require(is_collated, valid),
+            _ => require(is_in_calendar(text) && !(is_collated && text.ends_with(" BC")), valid)?,
+        }
+        let nanos = instant(text).ok_or(valid)?;
+        // PostgreSQL drops the time from an operand in quotes, but not from a timestamp.
+        let is_date = self.is_in(Family::Postgres) && self.has_type(&["date"]);
+        require(!is_date || nanos % NANOS_PER_DAY == 0, Doubt::Operand("a date without a time"))?;
+        self.check_clock(nanos)
+    }
+
+    /// Rejects the parts of a time that one database ignores, and another converts or rounds.
+    fn check_clock(self, nanos: i128) -> Result<(), Doubt> {
+        let declared = self.column.source_type.to_ascii_lowercase();
+        let has_zone = declared.contains(" with ")
+            || self.has_type(&["timestamptz", "timetz", "datetimeoffset"])
+            || self.is_in(Family::Collated) && self.has_type(&["timestamp"]);
+        require(
+            has_zone || utc_offset(self.text()) == 0,
+            Doubt::Operand("no UTC offset, because the type has no time zone"),
+        )?;
+        let has_nanos = ["(7)", "(8)", "(9)"].iter().any(|digits| declared.contains(digits));
+        require(has_nanos || nanos % 1_000 == 0, Doubt::Operand("at most six decimals"))
+    }
+
+    fn check_text(self, kind: Comparison) -> Result<(), Doubt> {
+        require(self.operand.value.is_string(), STRING)?;
+        let is_caseless = kind == Comparison::CaselessText;
+        let is_collated = self.is_in(Family::Collated);
+        if self.operand.is_bound {
+            let has_own_order = self.facts.is_some_and(|facts| facts.has_own_order);
+            return require(!(is_collated || is_caseless || has_own_order), Doubt::Order);
+        }
+        // The case of letters outside ASCII depends on the database's locale.
+        let has_own_equality = self.facts.is_some_and(|facts| facts.has_own_equality)
+            || is_caseless && !self.text().is_ascii();
+        require(!(is_collated || has_own_equality), Doubt::Collation)
+    }
+
+    fn check_opaque(self) -> Result<(), Doubt> {
+        let Operand { value, is_bound } = self.operand;
+        if self.facts.is_none() && is_user_defined(self.column) {
+            return require(!is_bound || value.is_number(), Doubt::Order);
+        }
+        require(!is_bound, Doubt::Order)?;
+        let declared = &self.column.source_type;
+        let is_declared = |label: &str| {
+            let literal = label.replace('\\', r"\\").replace('\'', "''");
+            ['(', ','].iter().any(|before| declared.contains(&format!("{before}'{literal}'")))
+        };
+        let (text, labels) = (self.text(), self.facts.map_or(&[][..], |facts| &facts.labels));
+        let is_label = match declared.split_once('(').map(|(name, _)| name) {
+            Some("enum") => is_declared(text),
+            Some("set") => text.is_empty() || text.split(',').all(is_declared),
+            _ if !labels.is_empty() => labels.iter().any(|label| label == text),
+            _ => return Err(Doubt::Equality),
+        };
+        require(value.is_string() && is_label, LABEL)
+    }
+}

@@ -1,0 +1,75 @@
+//! The facts from a database's catalog with which rules are checked. Table descriptions lack
+//! collations, labels and the types of domains, and a new source has no descriptions yet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use highwater_connector::{Column, TableDescription};
+use serde::{Deserialize, Serialize};
+
+use super::lineage::{DescribedTable, Lineage};
+use super::warning::OldValues;
+
+/// The name of the source report that holds a [`SourceCatalog`].
+pub const CATALOG_REPORT: &str = "rule-catalog";
+
+/// The selected tables of a source, as its database defines them now.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SourceCatalog {
+    /// The columns of each table, by its qualified name in records.
+    pub tables: BTreeMap<String, Vec<SourceColumn>>,
+    /// The tables whose old rows are not logged.
+    pub old_values: Vec<OldValues>,
+}
+
+/// A column of a [`SourceCatalog`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SourceColumn {
+    /// The column as a table description has it.
+    pub described: Column,
+    /// Whether records lack the column's own values.
+    pub is_hidden: bool,
+    /// The type that underlies a PostgreSQL domain.
+    pub base_type: Option<String>,
+    /// The labels of a PostgreSQL enumeration.
+    pub labels: Vec<String>,
+    /// Whether a PostgreSQL collation sorts otherwise than by code point.
+    pub has_own_order: bool,
+    /// Whether a PostgreSQL collation finds different texts equal.
+    pub has_own_equality: bool,
+}
+
+impl SourceColumn {
+    /// Describes a column of a source that identifies types by their names.
+    pub fn new(name: &str, source_type: &str, is_key: bool) -> Self {
+        let described = Column {
+            name: name.to_owned(),
+            source_type: source_type.to_owned(),
+            type_id: source_type.to_owned(),
+            key: is_key,
+            ..Column::default()
+        };
+        Self { described, ..Self::default() }
+    }
+}
+
+impl SourceCatalog {
+    /// Returns the tables as their source would first describe them.
+    pub fn described(&self) -> Vec<DescribedTable> {
+        let mut lineage = Lineage::default();
+        for (table, columns) in &self.tables {
+            lineage.add(Arc::new(TableDescription {
+                table: table.clone(),
+                columns: columns.iter().map(|column| column.described.clone()).collect(),
+                ..TableDescription::default()
+            }));
+        }
+        lineage.all()
+    }
+
+    pub(super) fn column(&self, table: &str, name: &str) -> Option<&SourceColumn> {
+        self.tables.get(table)?.iter().find(|column| column.described.name == name)
+    }
+}

@@ -1,0 +1,229 @@
+//! Checks the columns that rules test, and tells mistakes from other warnings.
+
+use std::collections::BTreeSet;
+
+use highwater_connector::{Column, nearest};
+
+use super::agreement::{Test, check_listed, needs_catalog};
+use super::catalog::SourceCatalog;
+use super::filter::{Filter, Rules, existing};
+use super::lineage::DescribedTable;
+use super::masks::{Masks, SO_FAR, some_names};
+use super::warning::{Warning, newest};
+
+/// The result of checking rules and masks against tables.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Review {
+    /// Everything that an operator should know.
+    pub warnings: Vec<Warning>,
+    /// The tests that cannot work as written. Pipeline files and the console reject them.
+    pub mistakes: Vec<String>,
+}
+
+impl Review {
+    /// Checks rules and masks against all described table versions. `catalog` may be empty.
+    pub fn of(
+        rules: &Rules,
+        masks: &Masks,
+        tables: &[DescribedTable],
+        catalog: &SourceCatalog,
+    ) -> Self {
+        let mut review = Self::default();
+        let of_rules = rules.unmatched(tables).into_iter().map(|what| format!("{what} {SO_FAR}"));
+        for what in masks.unmatched(tables).into_iter().chain(of_rules) {
+            review.warn(Warning::UNMATCHED, what);
+        }
+        for what in rules.ambiguous(tables) {
+            review.warn(Warning::AMBIGUOUS, what);
+        }
+        for tested in rules.tested(tables) {
+            review.mistakes.extend(tested.unknown_column());
+            for (table, column) in tested.columns() {
+                review.check_mask(tested.number, masks, table, column);
+                review.check_operands(&tested, catalog, table, column);
+            }
+        }
+        review
+    }
+
+    /// Adds warnings that are also mistakes.
+    pub fn reject(&mut self, warnings: impl IntoIterator<Item = Warning>) {
+        for warning in warnings {
+            self.mistakes.push(warning.what.clone());
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Returns the first mistakes as one text, if there are any.
+    pub fn rejection(&self) -> Option<String> {
+        self.mistakes.chunks(3).next().map(|first| first.join("; "))
+    }
+
+    fn warn(&mut self, code: &'static str, what: String) {
+        self.warnings.push(Warning::new(code, what));
+    }
+
+    fn check_mask(
+        &mut self,
+        number: usize,
+        masks: &Masks,
+        table: &DescribedTable,
+        column: &Column,
+    ) {
+        let name = &table.description.table;
+        if masks.find(Some(name), Some(&table.aliases), &column.name).is_some() {
+            let what = format!(
+                "rule {number} tests the masked column {} of {name}, so readers can infer its \
+                 result from the rows that they receive",
+                column.name
+            );
+            self.warn(Warning::REVEALS_VALUE, what);
+        }
+    }
+
+    fn check_operands(
+        &mut self,
+        Tested { number, filter, name, .. }: &Tested<'_>,
+        catalog: &SourceCatalog,
+        DescribedTable { description, .. }: &DescribedTable,
+        column: &Column,
+    ) {
+        let subject = format!("column {} of {}", column.name, description.table);
+        let facts = catalog.column(&description.table, &column.name);
+        let mut hidden = description.identity.hidden.iter().filter(|it| it.position.is_some());
+        let hidden = hidden.find(|hidden| hidden.name == column.name);
+        // The other members can test a hash, because they take values as they appear in rows.
+        let is_altered = hidden.is_some() || facts.is_some_and(|facts| facts.is_hidden);
+        if hidden.is_some_and(|it| it.is_excluded)
+            || is_altered && filter.conditions.contains_key(*name)
+        {
+            let what = format!(
+                "rule {number} tests {subject}, whose values the source leaves out or masks; test \
+                 another column"
+            );
+            return self.reject([Warning::new(Warning::UNDECIDABLE, what)]);
+        }
+        let operands = filter.conditions.get(*name).into_iter().flat_map(|tests| tests.operands());
+        let listed = filter.column_values.get(*name).into_iter().flatten();
+        let results = operands.map(|operand| Test { column, facts, operand }.check());
+        let results = results.chain(listed.map(|value| check_listed(column, value)));
+        let worst = results.filter_map(Result::err).max_by_key(|doubt| doubt.is_mistake());
+        let Some(doubt) = worst else { return };
+        let what = format!(
+            "rule {number} cannot compare its operand with {subject}, whose type is {:.60}, as the \
+             database does: {}",
+            column.source_type,
+            doubt.explanation()
+        );
+        self.mistakes.extend(doubt.is_mistake().then(|| what.clone()));
+        self.warn(Warning::UNDECIDABLE, what);
+    }
+}
+
+/// A column that one rule names, with the present tables to which the rule applies.
+struct Tested<'a> {
+    number: usize,
+    filter: &'a Filter,
+    name: &'a str,
+    tables: Vec<&'a DescribedTable>,
+}
+
+impl<'a> Tested<'a> {
+    fn column_of(&self, DescribedTable { aliases, .. }: &'a DescribedTable) -> Option<&'a Column> {
+        aliases.column(aliases.current_name(self.name))
+    }
+
+    fn columns(&self) -> impl Iterator<Item = (&'a DescribedTable, &'a Column)> {
+        self.tables.iter().filter_map(|table| Some((*table, self.column_of(table)?)))
+    }
+
+    fn unknown_column(&self) -> Option<String> {
+        let Self { number, name, tables, .. } = self;
+        if tables.is_empty() || self.columns().next().is_some() {
+            return None;
+        }
+        let known = tables.iter().flat_map(|table| &table.description.columns);
+        let near = nearest(name, known.map(|column| column.name.as_str()));
+        let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+        Some(format!("{name} in rule {number} matches no column, so every row would pass{hint}"))
+    }
+}
+
+/// Returns the newest version of each table that has not been dropped.
+fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
+    let mut present = newest(tables);
+    present.retain(|table| table.description.identity.id.is_none());
+    present.extend(existing(tables));
+    present.sort_by(|one, other| one.description.table.cmp(&other.description.table));
+    present
+}
+
+impl Rules {
+    fn tested<'a>(&'a self, tables: &'a [DescribedTable]) -> Vec<Tested<'a>> {
+        let mut present = present(tables);
+        present.retain(|table| self.may_deliver(table));
+        let mut tested = Vec::new();
+        for (number, filter) in self.filters() {
+            for name in BTreeSet::from_iter(filter.columns()) {
+                let tables = present.iter().copied().filter(|it| filter.applies_to(it)).collect();
+                tested.push(Tested { number, filter, name, tables });
+            }
+        }
+        tested
+    }
+
+    /// Returns true if a [`Review`] of these rules is complete only with the source's catalog.
+    pub fn needs_catalog(&self, tables: &[DescribedTable]) -> bool {
+        self.tested(tables).iter().any(|tested| {
+            tested.filter.conditions.get(tested.name).is_some_and(|tests| tests.compares())
+                && tested.columns().any(|(_, column)| needs_catalog(column))
+        })
+    }
+
+    /// Warns about the tables whose rows all pass a test, because they lack its column. If the
+    /// reader's `topics` are named after tables, only those tables count.
+    pub fn passing_tables(&self, tables: &[DescribedTable], topics: &[&str]) -> Vec<Warning> {
+        let has_topic = |table: &DescribedTable| {
+            let suffix = format!(".{}", table.description.table);
+            topics.iter().any(|topic| topic.ends_with(&suffix))
+        };
+        let reads_all = !tables.iter().any(has_topic);
+        let warning = |tested: &Tested<'_>| {
+            let Tested { number, filter, name, .. } = tested;
+            // A column that never existed has its own warning.
+            tables.iter().find(|it| filter.applies_to(it) && it.aliases.column(name).is_some())?;
+            let read = tested.tables.iter().filter(|table| reads_all || has_topic(table));
+            let lacking = read.filter(|table| tested.column_of(table).is_none());
+            let lacking = some_names(lacking.map(|table| table.description.table.as_str()))?;
+            let what = format!(
+                "rule {number} tests {name}, so all rows of the tables without that column pass \
+                 the test: {lacking}; in objectNames, name only tables that have it"
+            );
+            Some(Warning::new(Warning::UNDECIDABLE, what))
+        };
+        self.tested(tables).iter().filter_map(warning).collect()
+    }
+
+    /// Returns the reason why a webhook cannot keep a copy of the rows that these rules select:
+    /// without the old row, it cannot complete a row that enters them.
+    pub fn copy_problem(&self, catalog: &SourceCatalog) -> Option<String> {
+        let tables = catalog.described();
+        let mut fixes = BTreeSet::new();
+        for tested in self.tested(&tables) {
+            for (table, _) in tested.columns().filter(|(_, column)| !column.key) {
+                let mut partial = catalog.old_values.iter();
+                let found = partial.find(|partial| partial.table == table.description.table);
+                fixes.extend(found.map(|partial| partial.sql.as_deref()));
+            }
+        }
+        let remedy = match fixes.into_iter().collect::<Option<Vec<_>>>() {
+            Some(fixes) if fixes.is_empty() => return None,
+            Some(fixes) => format!("run in the source database: {}", fixes.join("; ")),
+            None => "test only key columns, or publish all columns".to_owned(),
+        };
+        Some(format!(
+            "tests columns whose old values the source does not log, which a copy needs; {remedy}"
+        ))
+    }
+}

@@ -1,0 +1,42 @@
+//! Reads the facts with which new rules of streams and webhooks are checked.
+
+use highwater_cdc::encode::json_type;
+use highwater_cdc::rules::{OldValues, SourceCatalog, SourceColumn};
+use highwater_cdc::source::Name as _;
+
+use crate::catalog::{self, DictionaryLookup, Variables};
+use crate::error::Result;
+use crate::settings::Settings;
+
+pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
+    let mut session = settings.login.connect().await?;
+    let variables = Variables::read(&mut session).await?;
+    let mut tables = catalog::tables(&mut session, variables.folds_case()).await?;
+    tables.retain(|(name, is_table)| *is_table && settings.filter.matches(name));
+    let names: Vec<_> = tables.iter().map(|(name, _)| name).collect();
+    let mut definitions = catalog::definitions(&mut session, &names, false).await?;
+    let (mut found, rules) = (SourceCatalog::default(), &settings.shared.options.columns);
+    for name in names {
+        let lookup = match definitions.remove(name) {
+            Some(lookup) => lookup,
+            None => catalog::listed_definition(&mut session, name).await?,
+        };
+        let DictionaryLookup::Table(table) = lookup else { continue };
+        let columns = table.visible().map(|own| {
+            let mut schema = own.schema(settings.is_bigint_precise);
+            rules.types.apply(&[name.plain()], &mut schema, || own.declared_type());
+            let mut column =
+                SourceColumn::new(&own.name, &own.sql_type, table.key.contains(&own.name));
+            column.described.json_type =
+                json_type(&schema.logical_type, settings.shared.modes.as_ref()).into();
+            column.is_hidden = rules.restricts(&name.plain(), [own.name.as_str()].into_iter());
+            column
+        });
+        found.tables.insert(name.to_string(), columns.collect());
+        if matches!(variables.get("binlog_row_image"), "MINIMAL" | "NOBLOB") {
+            let sql = Some("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
+            found.old_values.push(OldValues { table: name.to_string(), sql });
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,121 @@
+//! Checks the new rules of a file's streams and webhooks against the source's catalog.
+//!
+//! The connector runs in this process, because a new pipeline has neither a stored connector nor
+//! table descriptions. Stored rules are not checked: they follow columns that were renamed since.
+
+use async_trait::async_trait;
+use highwater_cdc::rules::{
+    CATALOG_REPORT, Masks, Review, Rules, SourceCatalog, SourceColumn, Warning,
+};
+use highwater_connector::definitions::{Column, Delivery, Detail, Table};
+use highwater_connector::{ConnectorError, OwnRecord, SideTopics};
+use highwater_control::error::{CommandError, Exit, listed};
+use highwater_control::kind::{Settings, setting};
+use highwater_control::remedy;
+use highwater_control::remedy::RETRY;
+use highwater_control::text::safe;
+use serde_json::json;
+
+use super::changes::{Changes, DestinationChange};
+use super::checks::Checks;
+use super::discover::Kind;
+use super::selection::{STREAM_KEYS, WEBHOOK_KEYS};
+use super::wanted::{CLASS, WEBHOOK_MODE};
+
+type Result<T> = std::result::Result<T, CommandError>;
+
+/// The topics of a connector that is only asked about its database.
+struct NoTopics;
+
+#[async_trait]
+impl SideTopics for NoTopics {
+    async fn read(
+        &self,
+        _topic: &str,
+        _take: &mut (dyn FnMut(OwnRecord) + Send),
+    ) -> std::result::Result<(), ConnectorError> {
+        Ok(())
+    }
+}
+
+/// Returns a destination's rules if they are new and test columns. Invalid ones fail other checks.
+fn new_rules(DestinationChange { wanted, change, .. }: &DestinationChange<'_>) -> Option<Rules> {
+    let [key, _] = if wanted.kind == Kind::Stream { STREAM_KEYS } else { WEBHOOK_KEYS };
+    let parse = |config: &Settings| Rules::from_json(&setting(config, key).parse().ok()?).ok();
+    let earlier = change.before.as_ref().and_then(parse);
+    parse(&change.after).filter(|rules| rules.tests_columns() && earlier.as_ref() != Some(rules))
+}
+
+fn catalog_of(tables: &[Table]) -> SourceCatalog {
+    let mut catalog = SourceCatalog::default();
+    for table in tables {
+        let column = |Column { name, declared, delivery, .. }: &Column| {
+            let mut column = SourceColumn::new(name, declared, table.key.contains(name));
+            column.is_hidden = *delivery != Delivery::Values;
+            column
+        };
+        catalog.tables.insert(table.name.qualified(), table.columns.iter().map(column).collect());
+    }
+    catalog
+}
+
+impl Checks<'_> {
+    /// Fails at the first destination with a test that cannot work as written.
+    pub(super) async fn confirm_rules(&self, changes: &Changes<'_>) -> Result<()> {
+        let changed: Vec<_> =
+            changes.destinations.iter().filter_map(|it| Some((it, new_rules(it)?))).collect();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
+        let tables = catalog.described();
+        for (DestinationChange { wanted, change, .. }, rules) in changed {
+            let (key, part) = (&wanted.spec.key, &wanted.part);
+            let review = Review::of(&rules, &Masks::default(), &tables, &catalog);
+            let is_copy = setting(&change.after, WEBHOOK_MODE) == "copy";
+            let of_copy = rules.copy_problem(&catalog).filter(|_| is_copy);
+            let cause = review.rejection().map(|what| format!("in {key}, {what}"));
+            if let Some(cause) = cause.or(of_copy.map(|what| format!("{key} {what}"))) {
+                let line = part.lines.get(WEBHOOK_KEYS[0]).unwrap_or(&part.line);
+                return Err(self.wanted.spec.mistake(
+                    *line,
+                    cause,
+                    "correct the rule or the table",
+                ));
+            }
+            let mut warnings = review.warnings;
+            warnings.extend(rules.passing_tables(&tables, &[]));
+            warnings.extend(rules.undecidable(&tables, &catalog.old_values));
+            for Warning { what, .. } in warnings {
+                self.context.api.operator().warn(&format!("{key}: {what}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` for a source that can describe its tables only while it runs.
+    async fn rule_catalog(&self, config: &Settings) -> Result<Option<SourceCatalog>> {
+        let located = |error| self.located(&self.wanted.source, error);
+        if let Some(reader) = self.listing(config)? {
+            let read =
+                reader.read(self.context.api.operator(), &json!(config), Detail::Columns).await;
+            return Ok(Some(catalog_of(&read.map_err(located)?.tables)));
+        }
+        let Some(source) = self.context.kinds.source_of_class(setting(config, CLASS)) else {
+            return Ok(None);
+        };
+        let failed = |code, cause: String| {
+            let what = format!("the rules cannot be checked against the source: {}", safe(cause));
+            let error = CommandError::unchanged(Exit::Failed, code, what);
+            located(error.remedy(remedy!["check that the server can log in there, then ", RETRY]))
+        };
+        // The worker's own keys are unknown to the connector.
+        let mut settings = self.resolve(config).map_err(located)?;
+        settings.retain(|name, _| source.config().keys().iter().any(|key| key.covers(name)));
+        let parsed = source.config().parse(&settings, &[]);
+        let parsed = parsed.map_err(|problems| failed("CONFIG_INVALID", listed(&problems)))?;
+        let report = source.report(&parsed, CATALOG_REPORT, None, &NoTopics).await;
+        let report = report.map_err(|error| failed(error.code, error.what))?;
+        Ok(report.and_then(|report| serde_json::from_value(report).ok()))
+    }
+}

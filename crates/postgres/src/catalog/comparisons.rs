@@ -1,0 +1,54 @@
+//! Queries how the database compares each column's values, for the check of rules.
+
+use highwater_cdc::rules::SourceColumn;
+use highwater_connector::ConnectorError;
+use tokio_postgres::Row;
+
+use super::Catalog;
+use crate::schema::column_type::{json_type, type_id};
+
+/// The provider of a database's locale is read through JSON, because releases before 15 lack the
+/// column. The built-in provider and the C locales compare bytes, which is the order of code points
+/// only in some encodings.
+const COLUMNS: &str = "
+    WITH RECURSIVE base(domain, oid) AS (
+        SELECT oid, typbasetype FROM pg_type WHERE typtype = 'd'
+        UNION ALL SELECT domain, typbasetype FROM base JOIN pg_type USING (oid) WHERE typtype = 'd'),
+    own AS MATERIALIZED (
+        SELECT coalesce(to_jsonb(d) ->> 'datlocprovider', 'c') AS provider, datcollate::text AS locale
+        FROM pg_database d WHERE datname = current_database())
+    SELECT a.attrelid, a.attname::text, format_type(a.atttypid, a.atttypmod),
+        EXISTS (SELECT FROM pg_index WHERE indrelid = a.attrelid AND (indisprimary OR indisreplident)
+                AND a.attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])),
+        a.atttypid, a.atttypmod, coalesce(b.oid, a.atttypid), format_type(b.oid, NULL),
+        ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = coalesce(b.oid, a.atttypid)),
+        ((CASE c.collprovider WHEN 'd' THEN own.provider || ':' || own.locale
+          ELSE concat(c.collprovider::text, ':', c.collcollate) END) ~* '^(b:|c:(C|POSIX|C[.]UTF-?8)$)'
+         AND getdatabaseencoding() IN ('UTF8', 'SQL_ASCII', 'LATIN1')) IS NOT TRUE,
+        c.collisdeterministic IS FALSE
+    FROM pg_attribute a CROSS JOIN own LEFT JOIN pg_collation c ON c.oid = a.attcollation
+    LEFT JOIN (SELECT base.* FROM base JOIN pg_type USING (oid) WHERE typtype <> 'd') b
+           ON b.domain = a.atttypid
+    WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+
+impl Catalog {
+    /// Returns the columns of these tables, each with its table's OID.
+    pub(crate) async fn compared_columns(
+        &self,
+        tables: &[u32],
+    ) -> Result<Vec<(u32, SourceColumn)>, ConnectorError> {
+        let rows = self.rows("looking up the types that rules test", COLUMNS, &[&tables]).await?;
+        Ok(rows.iter().map(|row| (row.get(0), column(row))).collect())
+    }
+}
+
+fn column(row: &Row) -> SourceColumn {
+    let mut column = SourceColumn::new(row.get(1), row.get(2), row.get(3));
+    column.described.type_id = type_id(row.get(4), row.get(5));
+    column.described.json_type = json_type(row.get(6)).into();
+    column.base_type = row.get(7);
+    column.labels = row.get(8);
+    column.has_own_order = row.get(9);
+    column.has_own_equality = row.get(10);
+    column
+}

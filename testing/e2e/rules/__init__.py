@@ -1,0 +1,1 @@
+"""The rules and masks of streams and webhooks, compared with real databases."""
