@@ -23,7 +23,8 @@ impl Inputs {
     }
 
     pub(crate) fn of(table: &TableDescription) -> Self {
-        Self(member(table).and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default())
+        let member = table.notes.as_ref().and_then(|notes| notes.get(MEMBER));
+        Self(member.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default())
     }
 
     /// Adds the inputs of another version, because values outlive the expression that computed them.
@@ -50,16 +51,4 @@ impl Inputs {
     pub(crate) fn notes(&self) -> Option<Value> {
         (!self.0.is_empty()).then(|| json!({ MEMBER: self.0 }))
     }
-}
-
-fn member(table: &TableDescription) -> Option<&Value> {
-    table.notes.as_ref()?.get(MEMBER)
-}
-
-pub(crate) fn is_generated(table: &TableDescription, name: &str) -> bool {
-    let inputs = |all: &Value| {
-        let id = table.columns.iter().find(|column| column.name == name)?.id.as_ref()?;
-        all.get(id).map(drop)
-    };
-    member(table).and_then(inputs).is_some()
 }

@@ -76,9 +76,9 @@ pub trait Baselines: Send + Sync {
     }
 
     /// Returns the tables whose snapshot and later changes do not give their current rows, because
-    /// they are stale or no longer captured.
-    async fn stale_tables(&self, _topic: &str) -> Vec<String> {
-        Vec::new()
+    /// they are stale or no longer captured. Returns `None` if the source's state cannot be read.
+    async fn stale_tables(&self, _topic: &str) -> Option<Vec<String>> {
+        Some(Vec::new())
     }
 
     /// Reads the catalog of the topic's source. Returns `None` if the source does not answer.

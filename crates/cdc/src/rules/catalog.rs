@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::lineage::{DescribedTable, Lineage};
 use super::warning::OldValues;
+use crate::columns::ColumnRules;
+use crate::schema::{ColumnSchema, LogicalType};
 
 /// The name of the source report that holds a [`SourceCatalog`].
 pub const CATALOG_REPORT: &str = "rule-catalog";
@@ -29,8 +31,10 @@ pub struct SourceCatalog {
 pub struct SourceColumn {
     /// The column as a table description has it.
     pub described: Column,
-    /// Whether records lack the column's own values.
-    pub is_hidden: bool,
+    /// Whether records lack the column.
+    pub is_excluded: bool,
+    /// Whether records have the column's values masked, hashed or truncated.
+    pub is_masked: bool,
     /// The type that underlies a PostgreSQL domain.
     pub base_type: Option<String>,
     /// The labels of a PostgreSQL enumeration.
@@ -52,6 +56,14 @@ impl SourceColumn {
             ..Column::default()
         };
         Self { described, ..Self::default() }
+    }
+
+    /// Applies the source's exclusions and masks. `tables` names the table and its parents.
+    pub fn apply(&mut self, rules: &ColumnRules, tables: &[String]) {
+        let mut schema = ColumnSchema::new(&self.described.name, LogicalType::Text, true);
+        rules.apply_any(tables, &[], &mut schema, None);
+        self.is_excluded |= schema.is_excluded && !self.described.key;
+        self.is_masked = schema.mask.is_some();
     }
 }
 

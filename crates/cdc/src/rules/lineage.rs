@@ -15,7 +15,7 @@ use highwater_connector::{Column, TableDescription, TableKey};
 
 use super::followed::FollowedNames;
 use crate::decode::{ChangeEvent, Operation};
-use crate::generated::{self, Inputs};
+use crate::generated::Inputs;
 
 /// The cache key that is used instead of a table name for tombstone records, because a tombstone
 /// may not name its table.
@@ -50,7 +50,7 @@ pub struct Aliases {
     /// matched against these names.
     pub tables: Names,
     /// Maps each column's name to the names that the column had or may have had in other table
-    /// versions. A generated column also has the names of the columns that it reads.
+    /// versions. A generated column also has its own name, and those of the columns that it reads.
     ///
     /// Masks match these names too, so a renamed column stays masked.
     pub columns: BTreeMap<String, Names>,
@@ -65,7 +65,7 @@ impl Aliases {
     }
 
     pub(super) fn is_generated(&self, column: &str) -> bool {
-        self.description.as_ref().is_some_and(|table| generated::is_generated(table, column))
+        self.columns.get(column).is_some_and(|names| names.contains(column))
     }
 
     /// Returns the column that has this name in this version.
@@ -274,11 +274,6 @@ impl Lineage {
         aliases.tables.extend(newest.iter().flat_map(|newest| newest.tables.clone()));
         // Earlier releases stored no inputs, so only a later version may show that a column has any.
         let inputs = newest.map(|newest| Inputs::of(&newest.description)).unwrap_or_default();
-        if !inputs.are_in(description) {
-            let notes = inputs.with(description).notes();
-            aliases.description =
-                Some(Arc::new(TableDescription { notes, ..(**description).clone() }));
-        }
         let is_listed = |name: &str| description.columns.iter().any(|other| other.name == name);
         for (column, former) in version.each_column().filter(|(column, _)| is_listed(&column.name))
         {
@@ -294,7 +289,11 @@ impl Lineage {
             {
                 names.extend(former.all().chain([later.name.clone()]));
             }
-            names.remove(&column.name);
+            if id.is_some_and(|id| !inputs.read_by(id).is_empty()) {
+                names.insert(column.name.clone());
+            } else {
+                names.remove(&column.name);
+            }
             if !names.is_empty() {
                 aliases.columns.insert(column.name.clone(), names);
             }

@@ -94,8 +94,9 @@ impl Review {
         let mut hidden = description.identity.hidden.iter().filter(|it| it.position.is_some());
         let hidden = hidden.find(|hidden| hidden.name == column.name);
         // The other members can test a hash, because they take values as they appear in rows.
-        let is_altered = hidden.is_some() || facts.is_some_and(|facts| facts.is_hidden);
+        let is_altered = hidden.is_some() || facts.is_some_and(|facts| facts.is_masked);
         if hidden.is_some_and(|it| it.is_excluded)
+            || facts.is_some_and(|facts| facts.is_excluded)
             || is_altered && filter.conditions.contains_key(*name)
         {
             let what = format!(

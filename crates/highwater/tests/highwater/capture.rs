@@ -187,7 +187,8 @@ async fn only_patterns_that_match_nothing_are_findings() {
     assert!(patch(r#"masks=[{"column":"crad"}]"#).contains("crad of table * matches no column"));
     assert!(text(&server.run(&["stream", "show", &name])).contains("crad of table"));
     assert_eq!(findings(), "\"pattern_unmatched\"");
-    assert!(!patch(r#"masks=[{"column":"public.orders.card"}]"#).contains("warning"));
+    let corrected = patch(r#"masks=[{"column":"public.orders.card"}]"#);
+    assert!(corrected.contains("dropped") && !corrected.contains("matches no"), "{corrected}");
     let rows = text(&server.run(&["stream", "tail", &name, "--begin", "earliest", "--count", "3"]));
     assert!(rows.contains("card=****") && !rows.contains("4111"), "{rows}");
 

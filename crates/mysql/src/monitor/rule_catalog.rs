@@ -29,7 +29,7 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
                 SourceColumn::new(&own.name, &own.sql_type, table.key.contains(&own.name));
             column.described.json_type =
                 json_type(&schema.logical_type, settings.shared.modes.as_ref()).into();
-            column.is_hidden = rules.restricts(&name.plain(), [own.name.as_str()].into_iter());
+            column.apply(rules, &[name.plain()]);
             column
         });
         found.tables.insert(name.to_string(), columns.collect());

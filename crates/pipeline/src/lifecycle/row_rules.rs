@@ -51,7 +51,8 @@ fn catalog_of(tables: &[Table]) -> SourceCatalog {
     for table in tables {
         let column = |Column { name, declared, delivery, .. }: &Column| {
             let mut column = SourceColumn::new(name, declared, table.key.contains(name));
-            column.is_hidden = *delivery != Delivery::Values;
+            column.is_excluded = matches!(delivery, Delivery::Excluded | Delivery::Uncaptured);
+            column.is_masked = *delivery == Delivery::Masked;
             column
         };
         catalog.tables.insert(table.name.qualified(), table.columns.iter().map(column).collect());

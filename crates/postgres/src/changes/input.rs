@@ -24,8 +24,8 @@ use crate::settings::Settings;
 /// for message headers, and for the NULL placeholders of non-key columns in an old row.
 const FRAME_SLACK: usize = 64 * 1024;
 
-/// The size of the largest message that PostgreSQL can build (`MaxAllocSize`).
-const LARGEST_MESSAGE: usize = 1 << 30;
+/// The most bytes of one change that are held in memory before the column rules are applied.
+const LARGEST_MESSAGE: usize = 256 << 20;
 
 /// One event of the replication stream.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Input {
         );
         // A message includes the values that the column rules remove, so only its record is measured.
         let hides_values = !settings.options.columns.is_empty();
-        let limit = if hides_values { LARGEST_MESSAGE } else { settings.record_limit };
+        let limit = settings.record_limit.max(if hides_values { LARGEST_MESSAGE } else { 0 });
         session.start_replication(&sql, limit + FRAME_SLACK).await?;
         Ok(Self {
             reader: Reader::spawn(session, stored, Arc::clone(&settings)),

@@ -29,10 +29,10 @@ pub(crate) async fn rule_catalog(settings: &Settings) -> Result<Value, Connector
         let Some(table) = inventory.tables.get(&oid) else { continue };
         let name = column.described.name.as_str();
         // The publication that a new source creates can still include a generated key.
-        let is_unpublished = !column.described.key
+        column.is_excluded = !column.described.key
             && table.columns.iter().any(|it| it.name == name && !inventory.publishes(table, it));
-        column.is_hidden = is_unpublished
-            || settings.options.columns.restricts(&table.name.plain(), [name].into_iter());
+        let names: Vec<String> = inventory.lineage(table).map(|it| it.name.plain()).collect();
+        column.apply(&settings.options.columns, &names);
         found.tables.entry(table.name.to_string()).or_default().push(column);
     }
     Ok(json!(found))

@@ -14,7 +14,7 @@ use super::log::TopicPartition;
 use super::schema_cache::SchemaCache;
 
 /// The time for which a heartbeat waits for a new list, before it reports the previous one.
-const WAIT: Duration = Duration::from_millis(250);
+const WAIT: Duration = Duration::from_secs(1);
 
 /// A query reads the source's whole state, so the next one waits this many times its duration.
 const PAUSE_FACTOR: u32 = 20;
@@ -50,8 +50,9 @@ impl StaleCache {
             // A slow query outlives the heartbeat, so that a later one has its result.
             tokio::spawn(async move {
                 let began = Instant::now();
-                let tables = query.await;
-                *latest.lock() = tables;
+                if let Some(tables) = query.await {
+                    *latest.lock() = tables;
+                }
                 *due = Some(Instant::now() + LONGEST_PAUSE.min(began.elapsed() * PAUSE_FACTOR));
             });
         }
@@ -64,8 +65,8 @@ async fn query(
     source: TopicPartition,
     baselines: Arc<dyn Baselines>,
     schemas: Arc<SchemaCache>,
-) -> StaleTables {
-    let names = baselines.stale_tables(&source.topic).await;
+) -> Option<StaleTables> {
+    let names = baselines.stale_tables(&source.topic).await?;
     let mut stale: BTreeMap<_, _> = names.into_iter().map(|name| (name, None)).collect();
     if !stale.is_empty()
         && let Ok(Some(mut tables)) = schemas.tables_of(&source).await
@@ -77,5 +78,5 @@ async fn query(
             }
         }
     }
-    Arc::new(stale)
+    Some(Arc::new(stale))
 }

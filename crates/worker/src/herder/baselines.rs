@@ -208,10 +208,11 @@ impl Herder {
     /// Returns the described tables whose changes the trail no longer receives.
     async fn uncaptured_tables(&self, topic: &str) -> Option<Vec<String>> {
         // The descriptions come first, so that the report has every table that was added before.
-        let described =
-            table_descriptions(&self.shared.cluster, &schema_topic(topic)).await.ok()?;
+        let described = self.described_tables(&*self.source_writing(topic)?).await.ok()?;
         let described = SchemaHistory::new(described).current();
-        let report = self.trail_source(topic).await.ok()??.report;
+        let Some(Source { report, .. }) = self.trail_source(topic).await.ok()? else {
+            return Some(Vec::new());
+        };
         let captured = report.tables?;
         // A partitioned table is described, although only its partitions have records.
         let parents = described.iter().flat_map(|table| &table.identity.parents);
@@ -377,16 +378,16 @@ impl Baselines for Herder {
         self.hidden_history(topic).await.map(HiddenHistory::end)
     }
 
-    async fn stale_tables(&self, topic: &str) -> Vec<String> {
-        let Some(source) = self.source_writing(topic) else { return Vec::new() };
-        let mut tables = Box::pin(self.uncaptured_tables(topic)).await.unwrap_or_default();
+    async fn stale_tables(&self, topic: &str) -> Option<Vec<String>> {
+        let source = self.source_writing(topic)?;
+        let mut tables = Box::pin(self.uncaptured_tables(topic)).await?;
         // A task on another server has its status only as JSON.
         let tasks = self.status(&source.name).map(|status| status.tasks_json("", None));
         for task in tasks.unwrap_or_default() {
             let stale = task["highwater"]["stale_tables"].as_array().into_iter().flatten();
             tables.extend(stale.filter_map(|entry| entry["table"].as_str()).map(str::to_owned));
         }
-        tables
+        Some(tables)
     }
 
     async fn catalog(&self, topic: &str) -> Option<SourceCatalog> {

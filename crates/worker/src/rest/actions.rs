@@ -3,11 +3,13 @@
 
 use axum::Json;
 use axum::extract::State;
+use highwater_cdc::rules::CATALOG_REPORT;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::request::{Body, Form, Segments};
 use super::{Answer, App, Requester};
+use crate::herder::Refusal;
 
 /// The request body of an operator action.
 #[derive(Deserialize)]
@@ -22,6 +24,10 @@ pub(crate) async fn report(
     State(herder): App,
     Segments((name, report)): Segments<(String, String)>,
 ) -> Answer {
+    // It describes excluded columns too, and each request would read the source's whole catalog.
+    if report == CATALOG_REPORT {
+        return Err(Refusal::BadRequest(format!("report {report} is internal to the server")));
+    }
     herder.report(&name, &report).await.map(Json)
 }
 

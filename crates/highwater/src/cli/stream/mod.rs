@@ -157,7 +157,7 @@ fn dropped(before: &Value, after: &Value) -> Vec<String> {
     let warning = |list: &str| {
         let mut gone = output::items(&before[list]).to_vec();
         gone.retain(|item| !output::items(&after[list]).contains(item));
-        (!gone.is_empty()).then(|| {
+        (!gone.is_empty() && after[list].is_array()).then(|| {
             format!(
                 "the patch replaced all {list}, and dropped these: {}; to keep one, repeat it",
                 json!(gone)
