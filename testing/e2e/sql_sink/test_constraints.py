@@ -91,7 +91,7 @@ class Behaviour:
         self.has_no_warning()
 
     def test_a_waiting_row_gets_new_columns(self):
-        self.let_a_row_wait(FOLLOW, FOLLOWED)
+        self.let_a_row_wait(FOLLOW, FOLLOWED | {"consumers.apply.defaults": "true"})
         self.source("ALTER TABLE w ADD gone int")
         self.has_columns("w", "id", "seat", "gone")
         self.source("ALTER TABLE w DROP gone")

@@ -67,7 +67,7 @@ class Transforms(HttpSinkTest):
         self.assertNotIn(CARD, self.trail())
 
     def test_dead_letters_omit_masked_values(self) -> None:
-        # The cast fails before the mask has run, and its error quotes the value.
+        # The cast fails before the mask has run.
         settings = transform("MaskField$Value", fields="card") | {"transforms": "row,cast,a"}
         settings |= {"transforms.row.type": "ExtractNewRecordState"}
         settings |= {"transforms.cast.type": "Cast$Value", "transforms.cast.spec": "card:int32"}

@@ -9,7 +9,7 @@ use highwater_cdc::apply::{
 };
 use highwater_cdc::decode::{ChangeEvent, Operation, key_columns, stated_format};
 use highwater_cdc::defaults;
-use highwater_connector::{SinkContext, SinkRecord, TableKey, schema_topic};
+use highwater_connector::{Generation, SinkContext, SinkRecord, TableKey, schema_topic};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
@@ -41,6 +41,8 @@ pub(super) fn payload(value: &[u8]) -> &[u8] {
 #[derive(PartialEq, Eq, Hash)]
 struct ShapeKey {
     topic: Arc<str>,
+    /// Distinguishes equally named tables of several sources, whose topics a transform can merge.
+    generation: Generation,
     table: String,
     version: Option<u32>,
     has_row_id: bool,
@@ -71,6 +73,7 @@ impl TrailReader {
         let has_rows = event.envelope.before.or(event.envelope.after).is_some();
         let key = ShapeKey {
             topic: Arc::clone(&record.topic),
+            generation: event.hw.generation,
             table,
             version,
             has_row_id: row_id.is_some(),
