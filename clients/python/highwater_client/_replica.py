@@ -42,7 +42,9 @@ class Replica:
     def is_live(self, heartbeat: Record | None) -> bool:
         """Whether the copy is complete, and the source still delivered the table at the last heartbeat."""
         capture = (heartbeat or {}).get("capture", {"state": "RUNNING"})
-        is_followed = capture is not None and capture["state"] == "RUNNING" and self.name not in capture.get("stale", ())
+        is_followed = (
+            capture is not None and capture["state"] == "RUNNING" and self.name not in capture.get("stale", ())
+        )
         return self.is_complete and is_followed and not self._is_dropped
 
     def apply(self, batch: Batch, metadata: Record | None) -> bool:

@@ -104,7 +104,8 @@ class Agreement:
             return
         self.sql("""
             CREATE TABLE cards (id int PRIMARY KEY, card varchar(20),
-                head varchar(20) GENERATED ALWAYS AS (left(card, 8)) STORED, twice int GENERATED ALWAYS AS (id * 2) STORED);
+                head varchar(20) GENERATED ALWAYS AS (left(card, 8)) STORED,
+                twice int GENERATED ALWAYS AS (id * 2) STORED);
             INSERT INTO cards (id, card) VALUES (1, '4111222233334444')""")
         await_barrier(self.server, "shop")
         self.sql("ALTER TABLE cards RENAME COLUMN head TO front; UPDATE cards SET id = 2")
