@@ -43,7 +43,7 @@ class Catalogs(MemoryBucketTest):
     def test_glue(self):
         self.imitate(profiles.GLUE, f"sigv4=glue&location={profiles.BUCKET_URL}{reference().warehouse}")
         self.sql('CREATE TABLE "Items" ("Id" int PRIMARY KEY); INSERT INTO "Items" VALUES (1)')
-        self.check("--sink-set", re.search(r"add --sink-set (\S+)", self.replicate(code=3))[1].replace(".items.", ".Items."))
+        self.check("--sink-set", re.search(r"add --sink-set (\S+)", self.replicate(code=3))[1])
         self.assertEqual(self.rows("items_2"), [{"id": 1}])
         self.cli(["verify", self.source.url(), self.url])
 

@@ -14,7 +14,7 @@ mod vended;
 
 pub(crate) use name::{TableName, plain_name};
 pub use target::Allowed;
-pub(crate) use target::{HEADERS, ROLE_KEYS, SIGV4_SERVICE, Target, keys};
+pub(crate) use target::{HEADERS, ROLE_KEYS, SECRET_HEADERS, SIGV4_SERVICE, Target, keys};
 #[cfg(test)]
 pub(crate) use tests::in_folder;
 pub use url::{EnvironmentSetting, TargetUrl};

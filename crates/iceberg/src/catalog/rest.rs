@@ -261,7 +261,9 @@ impl Catalog for RestCatalog {
         let url = self.table_url(name);
         let mut reply = self.client.send(&Method::DELETE, &url, None)?;
         // S3 Tables drops a table only with its files.
-        if matches!(reply.status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN) {
+        if self.client.is_signed()
+            && matches!(reply.status, StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN)
+        {
             reply =
                 self.client.send(&Method::DELETE, &format!("{url}?purgeRequested=true"), None)?;
         }

@@ -61,6 +61,10 @@ impl RestClient {
         Self { http, login, headers, signer, token: Mutex::default() }
     }
 
+    pub(super) fn is_signed(&self) -> bool {
+        matches!(self.login, Login::SigV4 { .. })
+    }
+
     /// Sends a request that is safe to repeat.
     pub(super) fn send(&self, method: &Method, url: &str, body: Option<&Value>) -> Result<Reply> {
         let started = Instant::now();
@@ -110,7 +114,10 @@ impl RestClient {
             return Ok(Reply { status, body: Ok(response.into_body()) });
         }
         let mut what = format!("the catalog responded to {method} {url} with {status}");
-        if let Some(message) = error_message(response.body(), secret.as_deref()) {
+        let headers =
+            self.headers.values().filter(|value| value.is_sensitive() && !value.is_empty());
+        let secrets = headers.filter_map(|value| value.to_str().ok()).chain(secret.as_deref());
+        if let Some(message) = error_message(response.body(), secrets) {
             what += &format!(": {message}");
         }
         if is_transient(status) || is_throttled(&response) {
@@ -135,9 +142,9 @@ impl RestClient {
 }
 
 /// Returns the first line of the catalog's explanation, without the request's secret.
-fn error_message(body: &[u8], secret: Option<&str>) -> Option<String> {
+fn error_message<'a>(body: &[u8], secrets: impl Iterator<Item = &'a str>) -> Option<String> {
     let body: Value = serde_json::from_slice(body).ok()?;
     let message = body["error"]["message"].as_str().or(body["message"].as_str())?;
-    let message = secret.map_or(message.to_owned(), |secret| message.replace(secret, "[hidden]"));
+    let message = secrets.fold(message.to_owned(), |text, secret| text.replace(secret, "[hidden]"));
     Some(message.chars().take_while(|next| !next.is_control()).take(MAX_MESSAGE_CHARS).collect())
 }

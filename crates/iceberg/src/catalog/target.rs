@@ -39,6 +39,7 @@ pub(super) const TOKEN_FILE: &str = "iceberg.s3.token.file";
 pub(super) const STS_ENDPOINT: &str = "iceberg.s3.sts.endpoint";
 pub(super) const CONTAINER_ENDPOINT: &str = "iceberg.s3.container.endpoint";
 pub(super) const LOCATION: &str = "iceberg.catalog.location";
+pub(crate) const SECRET_HEADERS: &str = "iceberg.catalog.secret.headers";
 pub(crate) const HEADERS: &str = "iceberg.catalog.headers";
 pub(super) const VENDED: &str = "iceberg.catalog.vended.credentials";
 const TLS_CA: &str = "iceberg.tls.ca";
@@ -69,8 +70,10 @@ const KEYS: &[ConfigKey] = &highwater_connector::keys! {
     /// Service name, such as `glue` or `s3tables`, with which catalog requests are signed, using the
     /// S3 credentials and region. Empty: they are not signed.
     SIGV4_SERVICE: Text, Some(""), Medium;
-    /// Further headers for the REST catalog, each as `NAME=VALUE`. Give a secret as a reference.
+    /// Further headers for the REST catalog, each as `NAME=VALUE`. They are shown like any setting.
     HEADERS: List, Some(""), Low;
+    /// The same for headers with secrets.
+    SECRET_HEADERS: Password, Some(""), Low;
     /// Folder for new namespaces and tables, such as `s3://BUCKET/PREFIX`. Empty: the REST catalog
     /// chooses, or else the namespace's `location` applies.
     LOCATION: Text, Some(""), Low;
@@ -160,7 +163,16 @@ impl Target {
         } else {
             reject(
                 config,
-                &[PREFIX, TOKEN, CREDENTIAL, OAUTH2_URI, SIGV4_SERVICE, HEADERS, LOCATION],
+                &[
+                    PREFIX,
+                    TOKEN,
+                    CREDENTIAL,
+                    OAUTH2_URI,
+                    SIGV4_SERVICE,
+                    HEADERS,
+                    SECRET_HEADERS,
+                    LOCATION,
+                ],
                 "has no effect without a REST catalog",
             )?;
             match warehouse_location(config.text(WAREHOUSE))
@@ -325,6 +337,13 @@ fn rest(config: &Config, uri: String, s3: &S3Settings, allowed: &Allowed) -> Res
 }
 
 fn headers(config: &Config) -> Result<HeaderMap, Problem> {
+    let mut all = header_list(config, SECRET_HEADERS)?;
+    all.values_mut().for_each(|value| value.set_sensitive(true));
+    all.extend(header_list(config, HEADERS)?);
+    Ok(all)
+}
+
+fn header_list(config: &Config, key: &str) -> Result<HeaderMap, Problem> {
     const OWN: [&str; 6] = [
         "authorization",
         "host",
@@ -339,10 +358,10 @@ fn headers(config: &Config) -> Result<HeaderMap, Problem> {
             name.trim().parse::<HeaderName>().ok().filter(|it| !OWN.contains(&it.as_str()))?;
         Some((name, value.trim().parse::<HeaderValue>().ok()?))
     };
-    let entries = Some(config.list(HEADERS)).filter(|entries| entries.len() <= 50);
+    let entries = Some(config.list(key)).filter(|entries| entries.len() <= 50);
     entries.and_then(|entries| entries.into_iter().map(parse).collect()).ok_or_else(|| {
         Problem::new(
-            HEADERS,
+            key,
             format!("must have up to 50 entries NAME=VALUE, and none of {}", OWN.join(", ")),
         )
     })

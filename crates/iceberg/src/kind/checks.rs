@@ -102,7 +102,13 @@ pub(super) fn refuse_collisions(lake: &LakeReader, tables: &[Listed]) -> Result<
         let copy = lake.copy_name(&source);
         if let Some(other) = sources.insert(copy.clone(), source.clone()) {
             let what = format!("{other} and {source} would both become the Iceberg table {copy}");
-            let setting = format!("{}={}_2", table_key(&source, "name"), copy.table);
+            // The table that has the copy keeps it, and otherwise one whose name is unchanged.
+            let owner =
+                lake.state()?.tables.into_keys().find(|known| [&source, &other].contains(&known));
+            let keeps_name =
+                owner.map_or(source.ends_with(&format!(".{}", copy.table)), |it| it == source);
+            let renamed = if keeps_name { other } else { source };
+            let setting = format!("{}={}_2", table_key(&renamed, "name"), copy.table);
             return Err(rejected(
                 &what,
                 format!("add --sink-set {}", shell_word(&printable(setting.as_bytes()))),

@@ -31,13 +31,13 @@ use super::lake::{LakeReader, LakeTarget, NAMESPACE, PLACE_KEYS, UNFIT_VALUES, W
 use super::published::Published;
 use super::verifier::LakeVerifier;
 use super::{CLASS, readers};
-use crate::catalog::{HEADERS, ROLE_KEYS, SIGV4_SERVICE};
+use crate::catalog::{HEADERS, ROLE_KEYS, SECRET_HEADERS, SIGV4_SERVICE};
 use crate::settings::{ERASURE_AGE, FAILURE_SCOPE, NAME_MAPPING};
 
 const VIA_ROOT: &str = "publish.via.partition.root";
 
 /// The settings, besides a role, with which the server may reach a target that this command cannot.
-const SERVER_ACCESS_KEYS: [&str; 2] = [HEADERS, "iceberg.tls.ca"];
+const SERVER_ACCESS_KEYS: [&str; 3] = [HEADERS, SECRET_HEADERS, "iceberg.tls.ca"];
 
 /// The settings of a new pipeline that would change the behaviour of a stored sink.
 const NEW_DEFAULTS: [(&str, &str); 2] = [(ERASURE_AGE, "604800000"), (FAILURE_SCOPE, "table")];
@@ -186,8 +186,10 @@ impl Target for IcebergTarget {
     }
 
     fn verify_flags(&self, sink: &Value) -> Option<String> {
-        let keys =
-            [NAMESPACE, NAME_MAPPING, UNFIT_VALUES].into_iter().filter(|key| !sink[key].is_null());
+        let keys = sink.as_object()?.keys().map(String::as_str).filter(|key| {
+            [NAMESPACE, NAME_MAPPING, UNFIT_VALUES].contains(key)
+                || key.starts_with("iceberg.table.") && key.ends_with(".name")
+        });
         let flag =
             |key| format!(" --sink-set {}", shell_word(&format!("{key}={}", plain(&sink[key]))));
         (!is_history(sink)).then(|| keys.map(flag).collect())

@@ -70,9 +70,9 @@ pub(super) fn concerns_table(error: &ConnectorError) -> bool {
 
 /// Returns the error for a partition column that loses its field, after which many readers could
 /// not open the table.
-pub(super) fn partition_lost(source: &str, column: &str) -> ConnectorError {
+pub(super) fn partition_lost(source: &str, field: &str) -> ConnectorError {
     let what = format!(
-        "the copy of {source} is partitioned by column {column}, which was dropped, excluded or retyped"
+        "the copy of {source} is partitioned by {field}, whose column was dropped, excluded or retyped, or whose name another column has taken"
     );
     let remedy = format!(
         "drop the Iceberg table, check {}, and run {RESTART}; then request a snapshot of {source}",

@@ -126,6 +126,13 @@ impl Lake {
         let mut mirror = Mirror::new(writer, checkpoint, Arc::clone(&self.settings));
         mirror.is_disposable =
             is_new && entry.defects.contains_key(&Defect::Lost) && !self.settings.is_history;
+        // The lost draft of a dropped table had emptied it.
+        let has_lost =
+            mirror.writer.incidents().lost_drafts > mirror.checkpoint.incidents.lost_drafts;
+        if has_lost && entry.is_removed {
+            mirror.truncate()?;
+            mirror.is_changed = true;
+        }
         mirror.note_incidents(entry, last_offset);
         mirror.note_pending(entry);
         self.mirrors.insert(source.to_owned(), mirror);

@@ -43,6 +43,8 @@ pub(super) struct Mirror {
     pub(super) may_be_refilled: bool,
     /// Whether this task has created the table in place of a dropped one, and no snapshot has filled it.
     pub(super) is_disposable: bool,
+    /// Whether the table has left the sink's selection.
+    pub(super) is_departed: bool,
     /// The source's time at the start of the last snapshot.
     pub(super) read_time_us: Option<i64>,
     /// The source table's version that the schema matches.
@@ -63,6 +65,7 @@ impl Mirror {
             is_migrating: writer.has_draft(),
             may_be_refilled: true,
             is_disposable: false,
+            is_departed: false,
             read_time_us: None,
             writer,
             checkpoint,
@@ -105,9 +108,12 @@ impl Mirror {
     pub(super) fn check_partitions(&self, schema: &Schema) -> Result<()> {
         let (metadata, present) = (self.writer.metadata(), self.writer.schema());
         let spec = metadata.spec(metadata.default_spec_id, present)?;
-        let mut columns = spec.fields.iter().filter_map(|field| present.field(field.source_id));
-        let lost = columns.find(|column| schema.field(column.id).is_none());
-        lost.map_or(Ok(()), |column| Err(partition_lost(&self.checkpoint.source, &column.name)))
+        // Java also rejects a partition field that has the name of another column.
+        let lost = spec.fields.iter().find(|field| {
+            schema.field(field.source_id).is_none()
+                || schema.field_named(&field.name).is_some_and(|other| other.id != field.source_id)
+        });
+        lost.map_or(Ok(()), |field| Err(partition_lost(&self.checkpoint.source, &field.name)))
     }
 
     /// Changes the schema to match `layout`. Returns true if the existing rows need a snapshot.
@@ -162,6 +168,19 @@ impl Mirror {
         self.layout = None;
         self.is_changed = true;
         Ok(true)
+    }
+
+    /// Ends a hold that keeps an excluded column readable. The table is then published as incomplete.
+    pub(super) fn publish_exclusions(&mut self, description: &TableDescription) {
+        let published = self.writer.metadata().schema().fields.iter();
+        let mut dropped = published.filter(|field| self.writer.schema().field(field.id).is_none());
+        let excluded = description.identity.hidden.iter().filter(|column| column.is_excluded);
+        if self.writer.has_draft()
+            && dropped
+                .any(|field| excluded.clone().any(|it| it.name.eq_ignore_ascii_case(&field.name)))
+        {
+            self.is_migrating = false;
+        }
     }
 
     pub(super) fn truncate(&mut self) -> Result<()> {
@@ -279,7 +298,7 @@ impl Mirror {
                         "the value of column {}{place} does not fit Iceberg's type {}",
                         layout.names[at], field.kind
                     );
-                    let remedy = self.remedy(layout, at, unfit);
+                    let remedy = self.remedy(layout, at, cell, unfit);
                     return Err(ConnectorError { remedy, ..bad_record(what) });
                 }
             });
@@ -293,7 +312,7 @@ impl Mirror {
             && matches!(cell, Cell::Text(text) if text.contains(|it: char| it.is_ascii_digit()))
     }
 
-    fn remedy(&self, layout: &Layout, column: usize, unfit: Unfit) -> String {
+    fn remedy(&self, layout: &Layout, column: usize, cell: &Cell<'_>, unfit: Unfit) -> String {
         let entries =
             [&self.settings.string_columns[..], &[string_entry(layout, &layout.names[column])]]
                 .concat();
@@ -303,7 +322,7 @@ impl Mirror {
             layout.description.table,
         );
         match unfit {
-            _ if self.checkpoint.mapping.columns[column].is_unbounded => {
+            _ if self.has_too_many_digits(column, cell) => {
                 let key = column_key(&string_entry(layout, &layout.names[column]));
                 format!("set {key} to a decimal type with more digits; or {as_text}")
             }
@@ -356,7 +375,7 @@ impl Mirror {
             is_unsettled: doubt.is_some()
                 || is_ahead
                 || !entry.is_removed && (is_read || awaits_read),
-            has_defect: entry.defect().is_some(),
+            has_defect: entry.defect().is_some() || self.is_departed,
         }
     }
 
@@ -382,6 +401,9 @@ impl Mirror {
 
     pub(super) fn commit(&mut self, entry: &mut Entry, end: RoundEnd) -> Result<()> {
         let RoundEnd { next_offset, newest_timestamp, source_time_us } = end;
+        // The source may no longer capture a table that gets only a new mark.
+        let is_live = self.is_changed || self.writer.has_draft() || self.checkpoint.is_copying;
+        let source_time_us = source_time_us.filter(|_| is_live);
         let standing = self.standing(entry, next_offset);
         let checkpoint = &mut self.checkpoint;
         // A dropped column can cause a commit while the table is still ahead of the ledger.

@@ -18,7 +18,7 @@ pub(super) struct State {
     pub(super) ledger: Ledger,
     /// The ledger as of its last commit.
     stored: Ledger,
-    is_frozen: bool,
+    pub(super) is_frozen: bool,
     writer: TableWriter,
 }
 
@@ -104,7 +104,7 @@ impl State {
         }
     }
 
-    /// An idle table gets no commits, so this table's marks stand for all tables.
+    /// An idle table gets no commits, so this table's marks stand for all selected tables.
     fn store(&mut self) -> Result<()> {
         let mut entries = self.stored.tables.values();
         let is_complete = self.stored.next_offset.is_some()

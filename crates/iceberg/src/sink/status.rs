@@ -47,6 +47,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     status.add_hidden(lake, &departed);
     status.warnings.extend(idle_settings(lake).take(MAX_LISTED));
     status.warnings.extend(erasure_warning(lake));
+    status.warnings.extend(snapshot_warning(lake));
     status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
     let Status { mut facts, warnings, incomplete } = status;
     facts.extend([
@@ -170,13 +171,24 @@ fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
         .filter(|_| !lake.mirrors.is_empty() && lake.stopped.is_empty())
 }
 
+/// Warns of a retention under which every commit transfers megabytes of metadata.
+fn snapshot_warning(lake: &Lake) -> Option<String> {
+    const MANY: usize = 10_000;
+    let (name, _) =
+        lake.mirrors.iter().find(|(_, it)| it.writer.metadata().snapshots.len() > MANY)?;
+    Some(format!(
+        "table {name} retains more than {MANY} snapshots, which slows its commits; raise \
+         iceberg.commit.interval.ms, or set iceberg.snapshot.max.count"
+    ))
+}
+
 fn erasure_warning(lake: &Lake) -> Option<String> {
     let mut all =
         lake.mirrors.iter().filter_map(|(name, it)| Some((name, it.writer.erasure_obstacle()?)));
     let (name, cause) = all.next()?;
     let others = and_others(all.count(), "keep them");
     Some(format!(
-        "table {name} keeps deleted values beyond {ERASURE_AGE}, because {cause}{others}; change that, or the setting"
+        "table {name} keeps deleted values beyond {ERASURE_AGE}, because {cause}{others}; to accept that, set it to -1"
     ))
 }
 

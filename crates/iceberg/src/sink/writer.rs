@@ -28,6 +28,8 @@ pub(super) struct Writer {
     has_begun: bool,
     /// Whether the topic has had a trail's record, so that an unreadable one is only a bad record.
     is_trail: bool,
+    /// Whether a commit has omitted a stopped table.
+    is_partial: bool,
     /// The highest timestamp of the records that were read.
     newest_timestamp: i64,
 }
@@ -42,6 +44,7 @@ impl Writer {
             has_begun: applied.next_offset.is_some(),
             is_trail: applied.marks.generation.is_some(),
             newest_timestamp: i64::MIN,
+            is_partial: false,
         }
     }
 
@@ -162,6 +165,9 @@ impl Writer {
             };
         }
         let departed = self.reporter.departed_tables();
+        if !self.is_partial {
+            self.applier.lake.release(&departed, applied.next_offset.unwrap_or(0) - 1);
+        }
         // A barrier that is already pending may precede the last change.
         for _ in 0..2 {
             self.applier.consult_source(
@@ -173,6 +179,7 @@ impl Writer {
         self.applier.lake.commit(applied, self.newest_timestamp, &|| self.reporter.step())?;
         if !self.applier.lake.stopped.is_empty() {
             self.reporter.stop_confirming();
+            self.is_partial = true;
         }
         publish(&self.applier.lake, &self.reporter);
         Ok(())
@@ -189,7 +196,7 @@ impl Writer {
     pub(super) fn check(&mut self, applied: &Applied, has_caught_up: bool) -> Result<bool> {
         self.reporter.maintaining();
         self.applier.lake.check(applied.next_offset.unwrap_or(0))?;
-        self.applier.lake.test_stopped(has_caught_up)?;
+        self.applier.lake.test_stopped(applied.next_offset.unwrap_or(0), has_caught_up)?;
         self.applier.drop_excluded(&applied.marks, has_caught_up)
     }
 

@@ -15,6 +15,8 @@ pub(super) struct Change {
     /// The hash of the row to remove.
     pub(super) old: Option<u128>,
     pub(super) new: Option<HashedRow>,
+    /// Whether the change shows that the source still has the key.
+    pub(super) confirms: bool,
 }
 
 pub(super) struct HashedRow {
@@ -194,7 +196,7 @@ impl Replay {
         let replaced = self.remove_all(slot);
         let previous = removed.or(replaced).unwrap_or_default();
         inherit(&mut row, &previous.row);
-        self.slots[slot].confirmed_now = 1;
+        self.slots[slot].confirmed_now |= i64::from(change.confirms);
         self.add(slot, PartialRow { row, base: previous.base });
     }
 

@@ -142,6 +142,11 @@ impl TableWriter {
             rows: if is_draft { self.expected_rows } else { Some(self.contents.files.live_rows()) },
             draft: is_draft.then(|| self.write_draft()).transpose()?,
             erasable_since_ms: self.erasable_since_ms,
+            has_deleted: self.state.has_deleted
+                || self.erasable_since_ms.is_some()
+                || self.contents.options.erasure_age.is_some()
+                    && snapshot.removes_data_files()
+                    && snapshot.changes_rows(),
             incidents: self.incidents,
         })
     }

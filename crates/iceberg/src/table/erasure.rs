@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::TableWriter;
 use super::contents::Contents;
-use crate::format::{DataFile, Snapshot, now_ms};
+use crate::format::{DataFile, now_ms};
 use crate::maintenance::keeps_removed_files;
 
 /// An erasure that may take several passes. It ignores later files, so it ends while deletes continue.
@@ -60,11 +60,11 @@ impl TableWriter {
     /// Returns the reason why deleted values stay in the storage for longer than the operator wants.
     pub(crate) fn erasure_obstacle(&self) -> Option<&'static str> {
         let age = self.contents.options.erasure_age?;
-        let has_deleted = self.erasable_since_ms.is_some()
-            || self.metadata().snapshots.iter().any(Snapshot::removes_data_files);
-        if has_deleted && !self.may_delete() {
+        if !self.state.has_deleted {
+            None
+        } else if !self.may_delete() {
             Some("its property gc.enabled is false")
-        } else if has_deleted && self.maintenance.is_cleanup_failing() {
+        } else if self.maintenance.is_cleanup_failing() {
             Some("the storage does not let the sink list or delete files")
         } else if keeps_removed_files(self.metadata(), age, now_ms())
             && self.snapshots_to_expire().is_empty()

@@ -1,6 +1,6 @@
 //! The data files of a table and their deleted rows, committed or not.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use roaring::RoaringBitmap;
 
@@ -96,6 +96,8 @@ pub(super) struct Manifest {
 pub(super) struct OutsideChanges {
     pub(super) added: Vec<u32>,
     pub(super) removed: Vec<TrackedFile>,
+    /// Whether deleted rows may be live again, which the indexes lack.
+    pub(super) has_revived: bool,
 }
 
 /// The files of the current snapshot, with the changes for the next commit.
@@ -196,6 +198,7 @@ impl Files {
             }
         }
 
+        let has_revived = self.forget_removed_deletes(&deletes);
         let mut known = std::mem::take(&mut self.delete_targets);
         for entry in deletes {
             let path = &entry.data_file.file_path;
@@ -217,7 +220,19 @@ impl Files {
             }
         }
         self.manifests = manifests;
-        Ok(OutsideChanges { added, removed })
+        Ok(OutsideChanges { added, removed, has_revived })
+    }
+
+    /// Forgets all committed deletes if a data file has lost a delete file, and then returns true.
+    fn forget_removed_deletes(&mut self, current: &[&ManifestEntry]) -> bool {
+        let paths: HashSet<_> = current.iter().map(|entry| &entry.data_file.file_path).collect();
+        let gone = self.delete_targets.iter().filter(|(path, _)| !paths.contains(path));
+        let has_lost = gone.flat_map(|(_, ids)| ids).any(|id| self.data.contains_key(id));
+        if has_lost {
+            self.delete_targets.clear();
+            self.data.values_mut().for_each(|file| file.deleted.clone_from(&file.pending));
+        }
+        has_lost
     }
 }
 

@@ -128,7 +128,7 @@ impl TableWriter {
 
     /// Returns true if a snapshot that is due to expire has files that its successor removed.
     fn expiry_frees_files(&self) -> bool {
-        let expired = self.snapshots_to_expire();
+        let expired: HashSet<_> = self.snapshots_to_expire().into_iter().collect();
         self.metadata().snapshots.iter().any(|snapshot| {
             snapshot.parent_snapshot_id.is_some_and(|parent| expired.contains(&parent))
                 && snapshot.summary.get("removed-files-size").is_some_and(|size| size != "0")
@@ -211,7 +211,14 @@ impl TableWriter {
         Ok(())
     }
 
-    fn find_orphans(&mut self, listed: Vec<Listed>) -> Result<Vec<String>> {
+    fn find_orphans(&mut self, mut listed: Vec<Listed>) -> Result<Vec<String>> {
+        // Files from before `write.data.path` was set are in the default folder, if that is allowed.
+        for kind in ["data", "metadata"] {
+            let default = self.metadata().path(kind);
+            if default != self.metadata().folder(kind) {
+                listed.extend(self.contents.storage.list(&default).unwrap_or_default());
+            }
+        }
         self.check_files_exist(&listed)?;
         let Contents { storage, names, files, .. } = &self.contents;
         let keys = self.state.confirmed_keys.iter().flatten().map(|run| &run.path);

@@ -74,6 +74,13 @@ impl Staged {
         let manifests = staged.written.iter().chain(kept);
         let entries = manifests.clone().flat_map(|manifest| &manifest.entries);
         staged.snapshot.summary = summarize(entries, staged.snapshot.snapshot_id, purpose);
+        // Readers subtract these totals, which would count the deletes that a compaction has left.
+        if purpose == Purpose::Draft && contents.files.has_stray_deletes() {
+            staged
+                .snapshot
+                .summary
+                .retain(|name, _| name != "total-records" && name != "total-position-deletes");
+        }
         let list: Vec<_> = manifests.map(|manifest| manifest.file.clone()).collect();
         contents.storage.write(
             &staged.snapshot.manifest_list,

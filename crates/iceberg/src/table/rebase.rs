@@ -28,9 +28,12 @@ pub(super) fn rebase(
     moved: MovedRows,
 ) -> Result<()> {
     contents.close_output()?;
-    let OutsideChanges { added, mut removed } =
+    let OutsideChanges { added, mut removed, has_revived } =
         contents.files.advance(&contents.storage, metadata)?;
-    if !added.is_empty() {
+    if has_revived {
+        contents.index = None;
+    }
+    if has_revived || !added.is_empty() {
         contents.drop_secondary_indexes();
     }
     if moved == MovedRows::All {

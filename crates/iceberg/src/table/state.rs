@@ -52,6 +52,9 @@ pub(super) struct State {
     /// The time since which the current files may have held deleted values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) erasable_since_ms: Option<i64>,
+    /// Whether a value was ever deleted while erasure was on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_deleted: bool,
     #[serde(default, skip_serializing_if = "Incidents::is_empty")]
     pub(super) incidents: Incidents,
 }

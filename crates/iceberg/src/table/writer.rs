@@ -185,7 +185,25 @@ impl TableWriter {
         self.push(Some(old), None)
     }
 
-    fn push(&mut self, mut old: Option<Row>, mut new: Option<Row>) -> Result<()> {
+    /// Changes a stored row that the source may no longer have. Returns false if a running snapshot
+    /// will keep the row even then, because it has a new key.
+    pub(crate) fn amend(&mut self, old: Row, new: Row) -> Result<bool> {
+        let identity = &mut self.contents.identity;
+        let moves = identity.is_key && identity.hash_row(&old) != identity.hash_row(&new);
+        self.push_change(Some(old), Some(new), moves)?;
+        Ok(!moves || !self.is_in_snapshot())
+    }
+
+    fn push(&mut self, old: Option<Row>, new: Option<Row>) -> Result<()> {
+        self.push_change(old, new, true)
+    }
+
+    fn push_change(
+        &mut self,
+        mut old: Option<Row>,
+        mut new: Option<Row>,
+        confirms: bool,
+    ) -> Result<()> {
         if old.iter().chain(&new).any(|row| row.len() != self.schema().fields.len()) {
             return Err(self.invalid_change("has the wrong number of columns"));
         }
@@ -213,6 +231,7 @@ impl TableWriter {
             return Err(self.invalid_change("lacks a value of its key"));
         }
         self.batch.push(Change {
+            confirms,
             old: old.map(|row| identity.hash_row(&row)),
             new: new.map(|row| HashedRow { hash: identity.hash_row(&row), row }),
         });

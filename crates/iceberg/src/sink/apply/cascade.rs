@@ -158,11 +158,9 @@ impl Mirror {
                 _ => parent.new.as_ref().map(|values| linked(old.clone(), Some(values))),
             };
             match &new {
-                Some(new) => self.writer.update(Some(old.clone()), new.clone())?,
+                Some(new) => effect.is_inexact |= !self.writer.amend(old.clone(), new.clone())?,
                 None => self.writer.delete(old.clone())?,
             }
-            // An update confirms a row to a running snapshot, although the source may have lost it.
-            effect.is_inexact |= new.is_some() && self.writer.is_in_snapshot();
             self.is_changed = true;
             effect.rows.push(ParentRow { offset: parent.offset, old, new });
         }
@@ -250,7 +248,10 @@ impl Applier {
         let own = ids.filter_map(|id| Some((id, child.column_with_id(id)?))).collect();
         match child.run_action(key, columns, parents, &own) {
             Ok(mut effect) => {
-                effect.lacks_rows |= entry.defects.keys().any(|defect| *defect != Defect::Cascade);
+                // A missed delete only leaves extra rows, but a missed update hides rows from the search.
+                let may_have_moved = key.on_update == KeyAction::Cascade;
+                effect.lacks_rows |=
+                    entry.defects.keys().any(|defect| may_have_moved || *defect != Defect::Cascade);
                 Ok((effect, own))
             }
             Err(error) => self.lake.stop_table(&source.clone(), error).map(|()| unknown()),

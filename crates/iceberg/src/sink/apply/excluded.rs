@@ -33,7 +33,10 @@ impl Applier {
                 || marks.lanes.values().any(|mark| mark.position > description.from_position);
             if is_reached && let Some(mirror) = self.lake.mirrors.get_mut(&description.table) {
                 match mirror.drop_excluded(description) {
-                    Ok(has_dropped) => is_changed |= has_dropped,
+                    Ok(has_dropped) => {
+                        is_changed |= has_dropped;
+                        mirror.publish_exclusions(description);
+                    }
                     Err(error) => self.lake.stop_table(&description.table, error)?,
                 }
             }

@@ -47,9 +47,12 @@ impl Applier {
         wait: Duration,
         departed: &BTreeSet<String>,
     ) -> Result<()> {
+        for (source, mirror) in &mut self.lake.mirrors {
+            mirror.is_departed = departed.contains(source);
+        }
         let mut doubts = self.lake.mirrors.values().filter_map(|mirror| mirror.checkpoint.doubt);
         if self.inquiry.pending.is_none()
-            && (doubts.any(|offset| offset < next_offset) || !self.due_repairs(departed).is_empty())
+            && (doubts.any(|offset| offset < next_offset) || !self.due_repairs().is_empty())
         {
             self.inquiry.pending = Some(self.request_barrier(next_offset));
         }
@@ -78,7 +81,7 @@ impl Applier {
             }
         }
         self.inquiry.pending = None;
-        self.due_repairs(departed).into_iter().try_for_each(|source| self.request_repair(source))
+        self.due_repairs().into_iter().try_for_each(|source| self.request_repair(source))
     }
 
     fn trail(&self) -> String {
@@ -105,7 +108,7 @@ impl Applier {
 
     /// Returns the tables that lack what the source does not log. Other defects have causes, such as
     /// a skipped record or another writer, about which an operator decides.
-    fn due_repairs(&self, departed: &BTreeSet<String>) -> Vec<String> {
+    fn due_repairs(&self) -> Vec<String> {
         let due = self.lake.tables().filter(|(source, mirror, entry)| {
             let has = |defect| entry.defects.contains_key(&defect);
             (has(Defect::Unfilled) || has(Defect::Cascade))
@@ -113,7 +116,7 @@ impl Applier {
                     || entry.is_removed
                     || mirror.checkpoint.is_history)
                 && entry.snapshot_from.or(mirror.checkpoint.doubt).is_none()
-                && !departed.contains(*source)
+                && !mirror.is_departed
                 && self
                     .inquiry
                     .repairs

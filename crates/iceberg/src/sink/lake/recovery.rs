@@ -3,6 +3,7 @@
 //! While a table is stopped, the others commit but the ledger does not. That is the state after a
 //! crash within a round, so the table catches up when the task starts again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,12 +12,15 @@ use highwater_connector::{ConnectorError, Retry};
 use super::Lake;
 use crate::error::UNAVAILABLE;
 use crate::format::now_ms;
+use crate::sink::checkpoint::Defect;
 use crate::sink::errors::{RECORD, Result, concerns_table, interrupted};
 use crate::table::{TableOptions, TableWriter};
 
 /// The shortest time before a table is tested whose error needs an operator.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
+/// The pause after a failed test, as a multiple of its duration. Other tables wait during a test.
+const TEST_PAUSE_FACTOR: u32 = 10;
 /// The free space below which a failure counts as a full disk, even with small files.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
@@ -53,22 +57,45 @@ impl Lake {
     }
 
     /// Ends the task if a stopped table can be written again, or if no other table is left.
-    pub(in crate::sink) fn test_stopped(&mut self, has_caught_up: bool) -> Result<()> {
+    pub(in crate::sink) fn test_stopped(
+        &mut self,
+        next_offset: i64,
+        has_caught_up: bool,
+    ) -> Result<()> {
         if has_caught_up {
             self.state.forget_stop();
         }
-        for (source, stop) in &self.stopped {
-            if has_caught_up && self.mirrors.is_empty() {
-                return Err(stop.error.clone());
+        if let Some(stop) =
+            self.stopped.values().next().filter(|_| has_caught_up && self.mirrors.is_empty())
+        {
+            return Err(stop.error.clone());
+        }
+        // A restart during the replay would keep the other tables from ever getting a new record.
+        let is_replaying = self.mirrors.values().any(|it| it.checkpoint.next_offset > next_offset);
+        for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
+            let began = Instant::now();
+            let Stop { error, test_at: Some(due) } = &self.stopped[&source] else { continue };
+            if *due > began {
+                continue;
             }
-            if stop.test_at.is_some_and(|at| at <= Instant::now()) && self.test(source).is_ok() {
+            if !is_replaying && self.test(&source).is_ok() {
                 return Err(interrupted(format!(
                     "table {source} is tried again after: {}",
-                    stop.error.what
+                    error.what
                 )));
             }
+            let pause = if is_replaying { MAX_PAUSE } else { began.elapsed() * TEST_PAUSE_FACTOR };
+            self.stopped.entry(source).and_modify(|stop| stop.test_at = Some(began + pause));
         }
         Ok(())
+    }
+
+    /// Lets the ledger advance without the stopped tables that have left the selection.
+    pub(in crate::sink) fn release(&mut self, departed: &BTreeSet<String>, offset: i64) {
+        for (source, _) in self.stopped.extract_if(.., |source, _| departed.contains(source)) {
+            self.state.ledger.entry(&source).note(Defect::Skipped, offset);
+        }
+        self.state.is_frozen &= !self.stopped.is_empty();
     }
 
     fn test(&self, source: &str) -> Result<()> {
