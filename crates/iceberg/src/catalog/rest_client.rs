@@ -145,6 +145,7 @@ impl RestClient {
 fn error_message<'a>(body: &[u8], secrets: impl Iterator<Item = &'a str>) -> Option<String> {
     let body: Value = serde_json::from_slice(body).ok()?;
     let message = body["error"]["message"].as_str().or(body["message"].as_str())?;
-    let message = secrets.fold(message.to_owned(), |text, secret| text.replace(secret, "[hidden]"));
+    let message =
+        secrets.fold(message.to_owned(), |message, secret| message.replace(secret, "[hidden]"));
     Some(message.chars().take_while(|next| !next.is_control()).take(MAX_MESSAGE_CHARS).collect())
 }
