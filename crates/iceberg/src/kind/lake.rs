@@ -1,6 +1,7 @@
 //! The location of an `iceberg:` target, and the operator's own access to it.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -103,7 +104,11 @@ impl LakeTarget {
             // The server has validated these folders, and must read no others for a request.
             None => {
                 let given = TargetUrl { settings: settings.clone(), ..self.url.clone() };
-                let paths = AllowedPaths::new(ALLOWED_PATHS, given.all_folders());
+                // An allowed folder must exist, and the sink creates its own only later.
+                let existing = given.all_folders().filter_map(|folder| {
+                    folder.ancestors().find(|path| path.is_dir()).map(Path::to_owned)
+                });
+                let paths = AllowedPaths::new(ALLOWED_PATHS, existing);
                 Inspector::open_within(&self.url.allowed(paths), &settings)
             }
         };
