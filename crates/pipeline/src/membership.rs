@@ -15,9 +15,17 @@ pub(crate) fn webhook_name(source: &str) -> String {
     format!("{source}-webhook")
 }
 
+/// Returns true if a source connector captures this database, under the same host name.
+pub(crate) fn reads(connector: &Connector, database: &Endpoint) -> bool {
+    let [host, port, name] = database.place();
+    connector.captures(name)
+        && connector.config["database.hostname"] == host
+        && connector.config["database.port"].as_str().is_none_or(|own| own == port)
+}
+
 /// Returns the pipelines from `source` to `target`. Databases are matched by name, not by host.
 pub(crate) fn between(all: &[Connector], source: &Endpoint, target: &dyn Target) -> Vec<Pipeline> {
-    let [host, port, database] = source.place();
+    let [.., database] = source.place();
     let pipeline = |sink: &Connector| {
         let evidence = Some(target.sink_match(&sink.config)).filter(|it| *it != SinkMatch::No)?;
         let feeder = all.iter().find(|own| {
@@ -25,9 +33,7 @@ pub(crate) fn between(all: &[Connector], source: &Endpoint, target: &dyn Target)
                 && own.captures(database)
         })?;
         let mut pipeline = Pipeline::new(feeder.clone(), sink.clone());
-        pipeline.has_same_hosts = evidence == SinkMatch::Exact
-            && feeder.config["database.hostname"] == host
-            && feeder.config["database.port"].as_str().is_none_or(|own| own == port);
+        pipeline.has_same_hosts = evidence == SinkMatch::Exact && reads(feeder, source);
         Some(pipeline)
     };
     all.iter().filter_map(pipeline).collect()

@@ -184,9 +184,13 @@ class Access(CutoverTest):
         self.assertEqual(self.sink_state(source), "RUNNING")
         flags = re.findall(f"--accept '(?:freeze of {app}|revocation from {retired}).*?'", printed)
         self.command("cutover", source, target, " ".join(["--strict", *flags]))
-        findings = self.server.rest("GET", "/highwater/v1/doctor")["findings"]
-        [remedy] = [it["do"] for it in findings if it["subject"] == f"connector {source.name}-sink"]
-        self.assertIn("--finish", remedy)
+
+        def advises_removal() -> bool:
+            findings = self.server.rest("GET", "/highwater/v1/doctor")["findings"]
+            remedies = " ".join(it["do"] for it in findings if it["subject"] == f"connector {source.name}-sink")
+            return "--finish" in remedies and "resume" not in remedies
+
+        wait_until("the doctor knows of the cut-over", advises_removal)
         self.command("cutover", source, target, "--finish")
         return target, app, retired
 

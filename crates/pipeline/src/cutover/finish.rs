@@ -33,6 +33,12 @@ impl Run<'_> {
             Err(error) => self.begun_removal(connectors, markers).ok_or(error)?,
         };
         self.complete_removal(&mut marker).await?;
+        let way_back = marker.reversal.as_ref().map(|plan| &plan.name);
+        if let Some(name) = way_back.filter(|name| connectors.iter().any(|it| it.name == **name)) {
+            let what = format!("pipeline {name} still reads the new database, as the way back");
+            let removal = format!("highwater pipeline delete {name}{}", url_flag(self.api));
+            return Err(refused(&what, format!("to give that up, run {removal}")));
+        }
         Ok(CutoverReport {
             source: marker.connector,
             sink: marker.sink,

@@ -22,7 +22,9 @@ use std::time::Duration;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
-use highwater_control::kind::{CutoverLog, CutoverTarget, Kinds, Marker, Phase, Target, refused};
+use highwater_control::kind::{
+    CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
+};
 use highwater_control::selection::Narrowing;
 use highwater_control::server::{Server, path, url_flag};
 use highwater_control::text::{items, shell_word};
@@ -30,7 +32,7 @@ use http::Method;
 
 use self::decision::Entry;
 use self::steps::names_of;
-use crate::membership::between;
+use crate::membership::{between, reads};
 use crate::waiting::catch_up::{POLL_INTERVAL, through_outage};
 use crate::waiting::goal::Goal;
 use crate::waiting::halted;
@@ -121,7 +123,12 @@ impl<'a> Cutover<'a> {
     pub async fn run(self, api: &dyn Server) -> Result<CutoverReport, CommandError> {
         let Self { kinds, options, source, target, databases, log } = self;
         let connectors = Connector::all(&api.get("/connectors?expand=info").await?);
-        let pipelines = between(&connectors, &source, &*target);
+        let mut pipelines = between(&connectors, &source, &*target);
+        // Both databases often have one name. Swapped URLs must not select the pipeline by it.
+        if let Ok(new) = Endpoint::new("target", &databases.url(), &|_| None) {
+            let writes = |own: &Pipeline| target.sink_match(&own.sink.config) == SinkMatch::Exact;
+            pipelines.retain(|own| writes(own) || !reads(&own.source, &new));
+        }
         let mut run = Run { api, kinds, options, source, databases, log };
         Box::pin(run.perform(&connectors, &pipelines)).await
     }

@@ -87,6 +87,7 @@ impl Run<'_> {
         if self.options.reverse {
             obstacles.extend(Box::pin(self.plan_reversal(pipeline)).await.err());
         }
+        obstacles.dedup_by(|second, first| first.what == second.what);
         refuse_all(&obstacles)?;
         // The cut-over passes further barriers, and reads the definitions again after the sink's stop.
         let estimated_pause = Some(began.elapsed() * 2);

@@ -38,7 +38,7 @@ pub(super) async fn correct(findings: &mut [Finding], worker: &Worker, kinds: &K
 /// files, and the futures of a destination are not `Send`.
 fn is_cut_over(worker: &Worker, kinds: &Kinds, name: &str) -> Option<bool> {
     let stored = worker.stored_settings(name)?.stored;
-    let kind = kinds.target_of_class(stored.get("connector.class")?)?;
+    let kind = kinds.target_of_class(&worker.summary(name)?.class?)?;
     let settings = worker.resolve_references(&stored).ok()?.settings;
     let answer = tokio::time::timeout(TIMEOUT, kind.is_cut_over(name, &settings));
     Handle::current().block_on(answer).ok()?.ok()

@@ -155,7 +155,16 @@ impl CutoverTarget for SqlCutover<'_> {
         is_sink_stopped: bool,
     ) -> Result<Vec<Difference>, CommandError> {
         let definitions = self.definition_differences(pipeline, is_sink_stopped).await?;
-        Ok([definitions, self.access_differences(pipeline, is_sink_stopped).await?].concat())
+        let mut all =
+            [definitions, self.access_differences(pipeline, is_sink_stopped).await?].concat();
+        // On the way back, the target is read-only for the operator's sessions.
+        if self.target.part("options").contains(READ_WRITE_OPTION)
+            && let Some(first) =
+                all.iter_mut().find(|it| !it.sql.is_empty() && self.log.refuses(it))
+        {
+            first.sql.insert(0, "SET default_transaction_read_only = off;".to_owned());
+        }
+        Ok(all)
     }
 
     async fn complete(

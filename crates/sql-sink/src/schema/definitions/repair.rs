@@ -82,6 +82,7 @@ impl<'a> Planner<'a> {
         let item = gap.item();
         match item.class() {
             _ if self.survey.engine == Engine::MySql && item.root.is_some() => Moment::Stopped,
+            _ if matches!(gap, Gap::Missing(_)) && self.is_inline_check(item) => Moment::Stopped,
             Class::Column | Class::ColumnRule | Class::PrimaryKey | Class::Switch => {
                 Moment::Stopped
             }
@@ -130,8 +131,16 @@ impl<'a> Planner<'a> {
         self.survey.owns(target) && (self.survey.copies_all() || target.root.is_none())
     }
 
+    /// Returns true for a constraint that `pg_dump` creates only together with its table.
+    fn is_inline_check(&self, item: &Item) -> bool {
+        self.survey.engine == Engine::Postgres
+            && self.survey.copies_all()
+            && item.kind == "check constraint"
+    }
+
     fn create(&self, source: &Item, plan: &mut Plan) {
-        if self.follows(source) && source.class() != Class::Column && !source.creation.is_empty() {
+        let is_due = self.follows(source) || self.is_inline_check(source);
+        if is_due && source.class() != Class::Column && !source.creation.is_empty() {
             plan.add(source.creation.clone());
         }
     }
