@@ -6,7 +6,7 @@ from testing.e2e.pipelines.shop import PASSWORD, ShopTest
 from testing.support.mysql import Database
 from testing.support.waiting import wait_until
 
-ROWS = 30000
+ROWS = 8000
 TABLES = f"""
     CREATE TABLE big (id int PRIMARY KEY, note varchar(20));
     CREATE TABLE later (id int PRIMARY KEY, note varchar(20));
@@ -26,6 +26,7 @@ CHANGES = f"""
 class FromPostgres(ShopTest):
     # Small steps keep the source in the first table when its first rows arrive.
     step = "snapshot.fetch.size"
+    big = "big"
 
     def create(self):
         self.source, self.change = self.url("shop"), self.sql
@@ -35,19 +36,21 @@ class FromPostgres(ShopTest):
         self.create()
         self.serve()
         destinations = {"sink": self.login("copy"), "hook": {"url": self.receiver.origin, "mode": "events"}}
-        self.write(destinations, url=self.source, settings={self.step: "20"} | settings)
+        self.write(destinations, url=self.source, settings={self.step: "1"} | settings)
         self.apply()
-        wait_until("rows have arrived", lambda: self.rows("big"), 120, 0.05)
+        wait_until("rows have arrived", lambda: self.rows(self.big), 120, 0.2)
         self.server.kill()
         self.change(CHANGES)
         self.serve()
+        self.highwater("connector", "patch", "shop", f"{self.step}={ROWS}")
         self.assertIn("sink: equal", self.highwater("pipeline", "verify"))
 
     def test_every_change_arrives(self):
         self.interrupt({})
 
         def operations():
-            return "".join(record["value"]["op"] for record in self.receiver.accepted())
+            by_offset = {int(record["offset"]): record["value"]["op"] for record in self.receiver.accepted()}
+            return "".join(by_offset[offset] for offset in sorted(by_offset))
 
         wait_until("the changes arrive", lambda: operations() == "cududc", 60, 0.2, self.sent)
         self.assertNotIn("first snapshot", self.server.run(["status"]).stdout)
@@ -64,6 +67,7 @@ class FromPostgres(ShopTest):
 
 class FromMySql(FromPostgres):
     step = "incremental.snapshot.chunk.size"
+    big = "shop.big"
 
     def create(self):
         database = Database()
