@@ -1,11 +1,14 @@
-"""Draws migrations of views, routines, triggers, policies, sequences, types and partitions.
+"""Draws migrations of views, routines, triggers, policies, sequences, types, partitions and grants.
 
 The names come from small sets, so that statements meet each other's objects. The source rejects those that do not fit.
 """
 
 import random
 
-# The first group creates objects, and the second changes them. `a` and `b` select names, and `n` is a new number.
+ROLES = ("clerk", "auditor", "visitor")
+
+# The first group creates objects, the second changes them, and the third changes their owners and privileges.
+# `a` and `b` select names, and `n` is a new number.
 POSTGRES = (
     (
         "CREATE TYPE e{a} AS ENUM ('x', 'y')",
@@ -55,6 +58,32 @@ POSTGRES = (
         "ALTER TABLE p{a} RENAME TO p{b}",
         "DROP TABLE p{a}",
     ),
+    (
+        "GRANT SELECT, INSERT ON t{a} TO {role}",
+        "GRANT UPDATE (n) ON t{a} TO {role} WITH GRANT OPTION",
+        "GRANT SELECT ON v{a} TO PUBLIC",
+        "GRANT DELETE ON p{a} TO {role}",
+        "GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role}",
+        "GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO {role}",
+        "GRANT CREATE ON SCHEMA public TO {role}",
+        "GRANT EXECUTE ON FUNCTION f{a} TO {role}",
+        "REVOKE ALL ON t{a} FROM {role}",
+        "REVOKE EXECUTE ON FUNCTION g{a} FROM PUBLIC",
+        "REVOKE USAGE ON TYPE e{a} FROM PUBLIC",
+        "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO {role}",
+        "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC",
+        "ALTER FUNCTION f{a} SECURITY DEFINER",
+        "ALTER POLICY o{a} ON t{a} TO {role}",
+        "ALTER TABLE t{a} OWNER TO {role}",
+        "ALTER TABLE p OWNER TO {role}",
+        "ALTER TABLE p{a} OWNER TO {role}",
+        "ALTER VIEW v{a} OWNER TO {role}",
+        "ALTER MATERIALIZED VIEW m{a} OWNER TO {role}",
+        "ALTER FUNCTION f{a} OWNER TO {role}",
+        "ALTER SEQUENCE s{a} OWNER TO {role}",
+        "ALTER TYPE e{a} OWNER TO {role}",
+        "ALTER DOMAIN d{a} OWNER TO {role}",
+    ),
 )
 MYSQL = (
     (
@@ -85,17 +114,31 @@ MYSQL = (
         "DROP VIEW v{a}",
         "DROP TRIGGER r{a}",
     ),
+    (
+        "GRANT SELECT, TRIGGER ON * TO {role}",
+        "GRANT SELECT, INSERT ON t{a} TO {role}",
+        "GRANT UPDATE (n) ON t{a} TO {role} WITH GRANT OPTION",
+        "GRANT SELECT ON v{a} TO {role}",
+        "GRANT EXECUTE ON FUNCTION f{a} TO {role}",
+        "GRANT EXECUTE ON PROCEDURE g{a} TO {role}",
+        "REVOKE INSERT ON t{a} FROM {role}",
+        "CREATE DEFINER = {role} PROCEDURE g{a}() SELECT {n}",
+        "CREATE DEFINER = {role} TRIGGER r{a} BEFORE UPDATE ON t{b} FOR EACH ROW SET NEW.n = {n}",
+        "ALTER DEFINER = {role} SQL SECURITY INVOKER VIEW v{a} AS SELECT id, {n} AS k FROM p",
+    ),
 )
 INTERRUPTIONS = ("catch_up", "stop_sink", "kill", "start", "wait")
-STEPS = 70
+STEPS = 100
 
 
 def draw(engine: str, seed: str) -> list[str]:
-    """Returns statements and interruptions. The first `catch_up` finds two objects of each kind."""
+    """Returns statements and interruptions. The first `catch_up` finds two objects of each kind, and some grants."""
     chance = random.Random(seed)
-    creations, changes = POSTGRES if engine == "postgres" else MYSQL
-    steps = [sql.format(a=name, b=name, n=1) for name in range(2) for sql in creations] + ["catch_up"]
+    creations, changes, grants = POSTGRES if engine == "postgres" else MYSQL
+    steps = [sql.format(a=name, b=name, n=1) for name in range(2) for sql in creations]
+    steps += [sql.format(a=0, b=0, n=1, role=ROLES[0]) for sql in chance.sample(grants, k=5)]
+    steps.append("catch_up")
     for number in range(2, STEPS):
-        step = chance.choice(INTERRUPTIONS if chance.random() < 0.1 else creations + changes)
-        steps.append(step.format(a=chance.randrange(3), b=chance.randrange(3), n=number))
+        step = chance.choice(INTERRUPTIONS if chance.random() < 0.1 else creations + changes + grants)
+        steps.append(step.format(a=chance.randrange(3), b=chance.randrange(3), n=number, role=chance.choice(ROLES)))
     return steps

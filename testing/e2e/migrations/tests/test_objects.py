@@ -1,20 +1,23 @@
 """The property: after any migrations under `--schema full` and a strict cut-over, the two dumps are equal.
 
+The dumps include owners and privileges.
 HW_SEED draws other histories. HW_SCALE multiplies their number for each engine, and HW_CASES sets it.
 """
 
 # suite: part=migrations/objects full
+# suite: part=migrations/objects-8.4 only=mysql mysql=8.4 full repeat
 
 import os
 import time
 import unittest
 from contextlib import closing
 
-from testing.e2e.migrations.objects import draw
+from testing.e2e.migrations.objects import ROLES, draw
 from testing.e2e.migrations.replication import replication
 from testing.e2e.migrations.runner import WAIT_SECONDS
 from testing.e2e.migrations.session import Session
-from testing.e2e.schema.dumps import dump
+from testing.e2e.schema.dumps import dump_with_access
+from testing.e2e.verify.engines import Schema, mysql_server
 
 HISTORIES = 2
 
@@ -37,9 +40,13 @@ class Objects(unittest.TestCase):
                     interruptions[step]()
                 elif session.accepts(step):
                     script.append(f"{step};")
-            done = pipeline.server.run(["cutover", pipeline.source.url(), pipeline.target.url(), "--strict"])
+            # A history can revoke all of a role's writes, which looks like the freeze before a cut-over.
+            host = "@%" if engine == "mysql" else ""
+            consent = [f"--accept=revocation from {role}{host}" for role in ROLES]
+            done = pipeline.server.run(["cutover", pipeline.source.url(), pipeline.target.url(), "--strict", *consent])
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
-            self.assertEqual(dump(pipeline.target), dump(pipeline.source))
+            self.assertEqual(dump_with_access(pipeline.target), dump_with_access(pipeline.source))
+            pipeline.assert_equal()
 
     def check(self, engine):
         seed = os.environ.get("HW_SEED") or "1"
@@ -53,7 +60,9 @@ class Objects(unittest.TestCase):
                     raise
 
     def test_postgres(self):
+        Schema("postgres", "postgres").run("".join(f"CREATE ROLE {role};" for role in ROLES))
         self.check("postgres")
 
     def test_mysql(self):
+        mysql_server().run(f"CREATE USER {', '.join(ROLES)}; GRANT GRANT OPTION ON *.* TO admin")
         self.check("mysql")
