@@ -64,14 +64,15 @@ class Reverse(CutoverTest):
 
     def test_whatever_would_harm_the_originals_is_refused_first(self) -> None:
         keyless = "CREATE TABLE log (n int); ALTER TABLE log REPLICA IDENTITY FULL; INSERT INTO log VALUES (1)"
-        for flags, cause in (
-            ("--exclude-columns payments.amount", "column.exclude.list"),
-            ("--sink-set convert.long.decimals=round", "convert.long.decimals"),
-            ("--sink-set 'table.name.format=x_${source.table}'", "the same names"),
-            ("--schema none", "REPLICA IDENTITY FULL"),
+        for flags, cause, exit_code in (
+            ("--exclude-columns payments.amount", "column.exclude.list", 3),
+            ("--sink-set convert.long.decimals=round", "convert.long.decimals", 3),
+            ("--sink-set 'table.name.format=x_${source.table}'", "the same names", 3),
+            # This is the check of any new source, with its own exit code.
+            ("--schema none", "REPLICA IDENTITY FULL", 1),
         ):
             old, new = self.bank(more=keyless, flags=f"--until-caught-up {flags}")
-            self.assertIn(cause, self.command("cutover", old, new, "--reverse", 3))
+            self.assertIn(cause, self.command("cutover", old, new, "--reverse", exit_code))
             self.assertEqual(self.sink_state(old), "RUNNING")
         old, new = self.pair("postgres", "mysql")
         self.replicate(old, new)
