@@ -9,7 +9,7 @@ from testing.e2e.iceberg.production import MemoryBucketTest
 from testing.support.waiting import TIMEOUT, wait_until
 
 # A new task commits whenever it has caught up, and with this interval it makes no periodic checks.
-QUIET = ["--sink-set=iceberg.commit.interval.ms=3600000", "--sink-set=audit.enabled=false"]
+QUIET = ["--sink-set=iceberg.commit.interval.ms=3600000"]
 
 
 class Costs(MemoryBucketTest):

@@ -90,7 +90,7 @@ class Long(LakeTest):
         wait_until("it is a number", lambda: self.column("t", "n") == [1, 999, 4000.5], every=0.5)
         self.sql("INSERT INTO t VALUES (4, 0.25, 1)")
         self.assertIn("iceberg.column.public.t.n.type", self.replicate(code=1))
-        self.cli(["status"], 1)
+        self.assertIn("degraded", self.server.run(["status"]).stdout)
         self.replicate("--sink-set=iceberg.column.public.t.n.type=decimal(12,2)")
         self.assertEqual(self.column("t", "n"), [0.25, 1, 999, 4000.5])
         self.verify()
@@ -116,4 +116,4 @@ class Long(LakeTest):
         outside = self.server.folder / "outside.avro"
         outside.hardlink_to(listed)
         file.write_text(file.read_text().replace(listed, str(outside)))
-        self.assertIn("worker.allowed_paths", self.server.run(["pipeline", "verify", self.name]).stderr)
+        self.assertIn("worker.allowed_paths", self.server.run(["pipeline", "verify", self.name]).stdout)
