@@ -194,7 +194,7 @@ class Definitions(CutoverTest):
             source.run(f"""CREATE TABLE {name} (id int, twice int GENERATED ALWAYS AS (id * 2) STORED, n int,
                 PRIMARY KEY ({key})); INSERT INTO {name} (id) VALUES (1), (2)""")
         self.replicate(source, target)
-        source.run("UPDATE plain SET n = 1; UPDATE keyed SET n = 1; DELETE FROM keyed WHERE id = 1")
+        source.run("UPDATE plain SET n = 1; INSERT INTO keyed (id) VALUES (3)")
         self.assert_moves(source, target)
 
     def test_a_later_table_is_dropped_with_its_view(self) -> None:
