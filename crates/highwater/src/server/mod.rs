@@ -189,13 +189,8 @@ impl Server {
         // Start HTTP first, so that requests during startup receive a progress report.
         let gate = Arc::new(Gate::new());
         let allowed = settings.allowed.clone();
-        let router = http::router(
-            Arc::clone(&gate),
-            metrics,
-            allowed,
-            guard.access(),
-            console(settings, registry),
-        );
+        let console = console(settings, registry);
+        let router = http::router(Arc::clone(&gate), metrics, allowed, guard.access(), console);
         let (stop_http, stopping) = watch::channel(false);
         let connections =
             files.connections("http.max_connections", settings.http_max_connections, HTTP_FILES);
