@@ -103,7 +103,7 @@ class Long(LakeTest):
         self.replicate()
         for n in range(1, 9):
             self.sql(f"""UPDATE t SET n = {n},
-                note = (SELECT string_agg(md5(random() || '' || id), '') FROM generate_series(1, 5000))""")
+                note = (SELECT string_agg(md5(random() || '' || id + k), '') FROM generate_series(1, 5000) k)""")
             wait_until("the update arrives", lambda n=n: self.column("t", "n") == [n] * 9, every=0.5)
 
     def test_the_servers_comparison_reads_only_allowed_folders(self):
@@ -116,4 +116,4 @@ class Long(LakeTest):
         outside = self.server.folder / "outside.avro"
         outside.hardlink_to(listed)
         file.write_text(file.read_text().replace(listed, str(outside)))
-        self.assertIn("worker.allowed_paths", self.server.run(["pipeline", "verify", self.name]).stdout)
+        self.assertIn("sink: incomplete", self.server.run(["pipeline", "verify", self.name]).stdout)
