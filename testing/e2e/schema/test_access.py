@@ -205,6 +205,14 @@ class Access(CutoverTest):
         self.assertIn(f"INSERT, UPDATE (`n`) ON `{target.name}`", target.run(f"SHOW GRANTS FOR {app}"))
         self.assertNotIn("orders", target.run(f"SHOW GRANTS FOR {retired}"))
 
+    def test_a_freeze_from_before_the_pipeline_is_named(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        frozen, writer = (f"{source.name}_{name}" for name in ("frozen", "writer"))
+        source.run(f"""CREATE ROLE {frozen}; CREATE ROLE {writer}; GRANT ALL ON orders TO {frozen}, {writer};
+            REVOKE INSERT, UPDATE, DELETE ON orders FROM {frozen}""")
+        self.replicate(source, target, FULL)
+        self.assertIn(f"no table grants writes to {frozen} in", self.command("cutover", source, target, "", 0))
+
     def test_a_mysql_account_needs_its_default_role(self) -> None:
         source, target = self.pair("mysql", "mysql")
         old, new, role = (f"{source.name}_{name}" for name in ("old", "new", "role"))

@@ -105,12 +105,16 @@ impl Sides {
         Ok(())
     }
 
-    /// Lists the source's roles that can write less than the record says, if there is a record.
-    pub(super) async fn losses(&mut self, sink: &str) -> Result<Option<Vec<Loss>>, CommandError> {
+    /// Returns the source's present privileges, and the roles that can write less than the record
+    /// says. Returns `None` without a record.
+    pub(super) async fn losses(
+        &mut self,
+        sink: &str,
+    ) -> Result<Option<(Vec<Loss>, freeze::Holdings)>, CommandError> {
         let earlier = holdings_of(sink).read::<Vec<Holding>>(&mut self.target).await?;
         let Some(earlier) = earlier else { return Ok(None) };
         let present = freeze::read(&mut self.source, &self.scope).await?;
-        Ok(present.map(|present| present.losses(&earlier)))
+        Ok(present.map(|present| (present.losses(&earlier), present)))
     }
 }
 

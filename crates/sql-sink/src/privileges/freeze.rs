@@ -73,6 +73,26 @@ pub(crate) struct Loss {
 }
 
 impl Holdings {
+    /// Returns a warning about the roles that have privileges, but may write no table. The record
+    /// cannot show a freeze that precedes it, or one of later grants.
+    pub(crate) fn unrecorded_freeze(&self, losses: &[Loss]) -> Option<String> {
+        let mut roles: BTreeSet<_> = self.holdings.iter().map(|own| own.role.as_str()).collect();
+        roles.retain(|role| {
+            !role.is_empty()
+                && losses.iter().all(|loss| loss.role != *role)
+                && !self.holdings.iter().any(|own| own.role == *role && own.writes())
+        });
+        // PostgreSQL's own roles, such as the owner of the schema `public`, are no applications.
+        roles.retain(|role| !role.starts_with("pg_"));
+        let names = Vec::from_iter(roles).join(", ");
+        (!names.is_empty()).then(|| {
+            format!(
+                "no table grants writes to {names} in the source, nor will any in the target; if a \
+                 REVOKE froze the source, undo it in the target"
+            )
+        })
+    }
+
     pub(crate) fn losses(&self, earlier: &[Holding]) -> Vec<Loss> {
         let present: BTreeMap<_, _> =
             self.holdings.iter().map(|own| ((&own.role, &own.subject), &own.privileges)).collect();

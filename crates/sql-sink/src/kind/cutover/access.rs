@@ -36,12 +36,15 @@ impl SqlCutover<'_> {
         if !is_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(questions);
         }
-        let Some(losses) = sides.losses(&pipeline.sink.name).await? else {
+        let Some((losses, present)) = sides.losses(&pipeline.sink.name).await? else {
             self.warn_once(
                 "the source's earlier privileges are unknown, so undo in the target any REVOKE that froze it",
             );
             return Ok(questions);
         };
+        if let Some(warning) = present.unrecorded_freeze(&losses) {
+            self.warn_once(&warning);
+        }
         for mut loss in losses {
             if let Some(unrelated) = loss.split_unrelated() {
                 self.warn_once(&unrelated.warning());
@@ -91,6 +94,7 @@ impl SqlCutover<'_> {
         if !is_copied([&self.source, &self.target], &pipeline.sink) {
             return Ok(());
         }
+        self.log.operator.note("Copying access. A REVOKE in the source applies to the target too.");
         let (mut previous, mut failures, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
         for round in 0..ROUNDS {
             // Only a new session has the new search path.
