@@ -35,6 +35,8 @@ class Reverse(CutoverTest):
         old.run(statements(printed))
         if engine == "postgres":
             self.assertRaisesRegex(RuntimeError, "read-only", old.run, PAY)
+            new.run("ALTER TABLE payments ADD CHECK (amount > 0)")
+        self.assertIn(f"pipeline delete {old.name}-back", self.command("cutover", old, new, "--finish", 3))
         new.run(PAY)
         returned = self.paste("Go back", printed)
         trail = self.server.rest("GET", f"/highwater/v1/topics/{old.name}-back/records?q=amount")["records"]
