@@ -4,7 +4,7 @@
 //! A redo row gets the table name that its object currently has in the dictionary. That name may
 //! result from a rename that has not been mined yet, was skipped, or was mined before a restart.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,8 @@ pub(super) struct ObjectHistory {
     /// The objects whose entry in `renamed` no stored version has, each with the SCN of the last
     /// statement that the entry includes.
     unstored: BTreeMap<ObjectKey, Scn>,
+    /// The names under which each renamed object has been seen since the task started.
+    aliases: BTreeMap<ObjectKey, BTreeSet<TableName>>,
 }
 
 /// An element of the offset's field `renamed_columns`.
@@ -172,6 +174,17 @@ impl Layouts {
         }
         let is_omitted = hides("") && names.iter().all(|name| hides(name));
         let renamed = self.objects.renamed.entry(key.clone()).or_default();
+        // A column that no version has may have been created under another name of its table.
+        if let ColumnEdit::Rename { from, .. } = &edit
+            && !names.contains(from)
+            && !hides(from)
+        {
+            for alias in self.objects.aliases.get(&key).into_iter().flatten() {
+                if (self.is_excluded)(alias, from) && !(self.is_excluded)(alias, "") {
+                    keep_hidden(renamed, alias, from);
+                }
+            }
+        }
         follow_edit(renamed, table, &edit, |column| !is_omitted && hides(column));
         for column in leaving.iter().filter(|column| !edit.frees(column)) {
             keep_hidden(renamed, table, column);
@@ -182,6 +195,16 @@ impl Layouts {
             self.objects.unstored.insert(key, at.scn);
             self.note_object(table, number);
         }
+    }
+
+    /// Returns true if the object `number`, which a statement calls `table`, has had another name.
+    pub(crate) fn has_aliases(&self, table: &TableName, number: u64) -> bool {
+        self.objects.aliases.contains_key(&ObjectKey::new(table, number))
+    }
+
+    /// Records an earlier or later name of the renamed object `number`.
+    pub(crate) fn note_alias(&mut self, name: &TableName, number: u64) {
+        self.objects.aliases.entry(ObjectKey::new(name, number)).or_default().insert(name.clone());
     }
 
     /// Returns the renames of hidden columns that no stored version has, as JSON text. The offset

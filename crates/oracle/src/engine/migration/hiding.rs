@@ -17,8 +17,10 @@ impl<O: RecordOutput> Engine<O> {
         sql: &str,
     ) -> Result<(), Stopped> {
         let leaving = self.columns_leaving_rules(row, table, class, sql)?;
+        let renames = self.layouts.unstored_renames();
         self.layouts.follow_hidden(table, row.object.number, row.at, sql, &leaving);
-        if !leaving.is_empty() {
+        let is_renamed = self.layouts.has_aliases(table, row.object.number);
+        if !leaving.is_empty() || is_renamed && renames != self.layouts.unstored_renames() {
             // The following rows may already have the table's later name.
             self.follow_objects();
         }
@@ -43,8 +45,10 @@ impl<O: RecordOutput> Engine<O> {
     ) -> Result<Vec<String>, Stopped> {
         let is_relevant =
             matches!(class, DdlClass::Create | DdlClass::Columns | DdlClass::Rename { .. });
-        if !is_relevant || self.settings.columns.is_empty() || !self.settings.tables.captures(table)
-        {
+        let is_captured = self.settings.tables.captures(table);
+        // A table can leave the capture, have a column renamed, and return.
+        let may_return = *class == DdlClass::Columns && words(sql).any(|word| word.is("RENAME"));
+        if !is_relevant || self.settings.columns.is_empty() || !(is_captured || may_return) {
             return Ok(Vec::new());
         }
         let listed = self.ask(|session| session.table_objects())?;
@@ -55,6 +59,12 @@ impl<O: RecordOutput> Engine<O> {
             _ if present == *table => return Ok(Vec::new()),
             _ => present.clone(),
         };
+        for name in [table, &present] {
+            self.layouts.note_alias(name, row.object.number);
+        }
+        if !is_captured {
+            return Ok(Vec::new());
+        }
         let layout = self.ask(|session| session.layout(&present))?;
         let mut names = self.layouts.known_columns(table);
         names.extend(layout.into_iter().flat_map(|it| it.columns).map(|column| column.name));

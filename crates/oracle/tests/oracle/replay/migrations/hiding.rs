@@ -196,6 +196,28 @@ fn a_rule_follows_a_table_that_is_renamed_before_its_first_description() {
 }
 
 #[test]
+fn a_column_stays_hidden_if_it_is_renamed_while_its_table_has_another_name() {
+    for (has_key, has_dictionary) in [(false, false), (false, true), (true, false), (true, true)] {
+        let script = database(has_dictionary);
+        let mut capture = Capture::new(&script, OnTableChange::Snapshot);
+        capture.hidden = Some(r"SHOP\.C\.Q");
+        stop(&script, &mut capture, 2);
+        create_with_secret(&script, has_key);
+        script.define("C", &Ddl::Rename("D".to_owned()));
+        rename(&script, "D", &[("Q", "R")]);
+        script.commit(&[update("D", 1, "R", "secret")]);
+        script.define("D", &Ddl::Rename("C".to_owned()));
+        if !has_key {
+            script.define("C", &Ddl::Key(true));
+        }
+        script.settle();
+        capture.catch_up().unwrap();
+        assert!(!capture.has_logged("secret"), "key: {has_key}, dictionary: {has_dictionary}");
+        assert_eq!(delivered(&capture, "C"), ["ID", "P", "Z"]);
+    }
+}
+
+#[test]
 fn a_name_that_is_reused_in_unmined_redo_withholds_no_other_column() {
     let script = database(false);
     let mut capture = hiding(&script);
