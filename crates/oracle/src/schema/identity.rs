@@ -283,6 +283,15 @@ impl LayoutVersion {
         }
     }
 
+    /// Hides the columns that missed statements may have made of the hidden columns of `before`.
+    /// Unlike [`Self::distrust_names`], it changes no id.
+    pub(super) fn hide_suspects(&mut self, before: &Self, hides: &IsExcluded) {
+        let mut guess = self.clone();
+        guess.identify(Predecessor::Same(before), &ColumnEdit::None, hides);
+        guess.distrust_names(before, true, hides);
+        self.hide_namesakes(&guess, hides);
+    }
+
     /// Returns a string of the table name, version number and start SCN. New table and column ids
     /// are derived from this string.
     fn origin(&self) -> String {

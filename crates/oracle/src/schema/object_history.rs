@@ -136,6 +136,9 @@ impl Layouts {
         let versions = self.tables.entry(version.table.clone()).or_default();
         if let Some(other) = self.objects.other_version(&version.table, versions.current()) {
             version.replace(other, &self.is_excluded);
+            if other.identity.may_have_missed {
+                version.hide_suspects(other, &self.is_excluded);
+            }
         }
         let none = RenamedColumns::new();
         version.hide_renamed(self.objects.renamed_of(&version.table).unwrap_or(&none));
@@ -335,6 +338,9 @@ impl Layouts {
             amended.identity.object.get_or_insert(number);
             if let Some(other) = other {
                 amended.hide_namesakes(other, &self.is_excluded);
+                if other.identity.may_have_missed {
+                    amended.hide_suspects(other, &self.is_excluded);
+                }
             }
             match self.objects.renamed_of(&table) {
                 Some(renamed) if lacks_number => amended.hide_renamed(renamed),

@@ -152,10 +152,7 @@ impl Layouts {
         for seen in &self.sightings {
             let is_own = seen.is_of(&table, object);
             if is_own && seen.identity.may_have_missed {
-                let mut guess = version.clone();
-                guess.identify(Predecessor::Same(seen), &ColumnEdit::None, hides);
-                guess.distrust_names(seen, true, hides);
-                version.hide_namesakes(&guess, hides);
+                version.hide_suspects(seen, hides);
             } else if is_first && is_own != (seen.table == table) {
                 // The table has another name, or a rebuilt copy has taken its name.
                 version.replace(seen, hides);

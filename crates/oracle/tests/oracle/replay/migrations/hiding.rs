@@ -218,6 +218,29 @@ fn a_column_stays_hidden_if_it_is_renamed_while_its_table_has_another_name() {
 }
 
 #[test]
+fn a_renamed_table_inherits_the_doubt_about_skipped_redo() {
+    let script = database(true);
+    let mut capture = hiding(&script);
+    create_with_secret(&script, true);
+    stop(&script, &mut capture, 2);
+    capture.reset();
+    rename(&script, "C", &[("Q", "R")]);
+    script.define("C", &Ddl::Key(false));
+    capture.turn(1).unwrap();
+    rename(&script, "C", &[("R", "S")]);
+    script.commit(&[update("C", 1, "S", "secret")]);
+    rename(&script, "C", &[("Z", "R")]);
+    script.add_column("C", "Q");
+    script.define("C", &Ddl::Rename("D".to_owned()));
+    rename(&script, "D", &[("R", "Z")]);
+    script.define("D", &Ddl::Key(true));
+    script.settle();
+    capture.catch_up().unwrap();
+    assert!(!capture.has_logged("secret"));
+    assert!(capture.copy().contains_key("D"), "{}", capture.warnings());
+}
+
+#[test]
 fn a_name_that_is_reused_in_unmined_redo_withholds_no_other_column() {
     let script = database(false);
     let mut capture = hiding(&script);
