@@ -1,6 +1,6 @@
 """Gateway rules that are as strict as hosted catalogs, by their documents and their users' reports.
 
-None of these services was run. A profile stands in front of the reference catalog, and places the tables in S3.
+None of these services was run. A profile is a proxy for the reference catalog, and places the tables in S3.
 """
 
 import itertools

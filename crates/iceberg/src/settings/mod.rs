@@ -47,7 +47,7 @@ const KEYS: &[ConfigKey] = &keys! {
     /// `lower` reduces the names of namespaces and tables to `a-z`, `0-9` and `_`, and writes those
     /// of columns in lower case. `exact` keeps the source's names.
     NAME_MAPPING: Choice(&["exact", "lower"]), Some("exact"), Low;
-    /// What an error of one table stops. With `table`, which new pipelines set, the others continue.
+    /// The scope of an error in one table. With `table`, which new pipelines set, the others continue.
     FAILURE_SCOPE: Choice(&["task", "table"]), Some("task"), Low;
     /// Id of another cluster, whose connector of the same name wrote the tables. The sink takes
     /// them over, and the other connector stops.

@@ -93,7 +93,7 @@ impl Contents {
     pub(super) fn rewrite(&mut self, ids: &[u32], conversions: &[Conversion]) -> Result<()> {
         self.close_output()?;
         let order = self.arrangement.sort_order_id;
-        // Files of an earlier spec or order have no entry in a partition, and are arranged anew.
+        // Files of an earlier spec or order have no entry in a partition, and are arranged again.
         let mut groups = BTreeMap::<Option<Partition>, Vec<u32>>::new();
         for (id, file) in ids.iter().filter_map(|id| self.files.data.get_key_value(id)) {
             let is_arranged = file.partition.spec_id == self.arrangement.spec_id
