@@ -27,6 +27,7 @@ from testing.support.postgres_source import Cluster
 
 DOCS = REPOSITORY / "docs"
 GUIDE = "guide"
+TUTORIALS = {"files": DOCS / "connectors/files-tutorial.md", "oracle": REPOSITORY / "internals/oracle-simulator.md"}
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
 MARK = "== end of block"
 SECONDS = 600
@@ -133,7 +134,7 @@ def compare(page, steps, printed, code):
 
 def follow(page, postgres_port, postgres_folder):
     """Runs the guide or a tutorial in a folder of its own. Returns whether it failed."""
-    paths = chapters() if page == GUIDE else [DOCS / "tutorial" / page]
+    paths = chapters() if page == GUIDE else [TUTORIALS[page]]
     found = [step for path in paths for step in steps(path.read_text("utf-8"))]
     with tempfile.TemporaryDirectory(prefix="hw-tutorial-") as folder:
         shell = environment(folder, postgres_port, postgres_folder)
@@ -148,8 +149,8 @@ def follow(page, postgres_port, postgres_folder):
 
 
 def main():
-    """Follows what the arguments name (`guide`, or a tutorial's file name), or everything."""
-    pages = sys.argv[1:] or [GUIDE, *sorted(os.listdir(DOCS / "tutorial"))]
+    """Follows what the arguments name (`guide`, `files` or `oracle`), or everything."""
+    pages = sys.argv[1:] or [GUIDE, *TUTORIALS]
     built("highwater", "oracle-double")  # Before the threads start, so that only one build runs.
     database = Cluster()
     try:

@@ -1,4 +1,4 @@
-"""Checks that every rule cited in a comment or document has an entry in docs/reference/invariants.md.
+"""Checks that every rule cited in a comment or document has an entry in internals/invariants.md.
 
 A citation is "rule P4", a list such as "rules L1, L2 and P4 to P6", or a table cell that holds only such a list.
 """
@@ -12,8 +12,8 @@ from pathlib import Path
 
 from testing.support.paths import REPOSITORY
 
-PAGE = "docs/reference/invariants.md"
-FOLDERS = ("crates", "docs", "testing")
+PAGE = "internals/invariants.md"
+FOLDERS = ("crates", "docs", "internals", "testing")
 SUFFIXES = (".rs", ".md", ".py", ".sh", ".toml")
 
 RULE = r"[PLRSAUT]\d+\b"

@@ -1,4 +1,4 @@
-"""Where ours answers otherwise than Kafka Connect's worker, each with its reason. A page of the reference lists
+"""The differences from Kafka Connect's responses, each with its reason. A page in internals/ lists
 them: HIGHWATER_WRITE_DOCS=1 python3 -m testing.peers.connect.exceptions writes it."""
 
 import json
@@ -9,7 +9,7 @@ from collections import namedtuple
 
 from testing.support.paths import REPOSITORY
 
-PAGE = os.path.join(REPOSITORY, "docs", "reference", "connect-compatibility.md")
+PAGE = os.path.join(REPOSITORY, "internals", "connect-rest-api.md")
 BEGIN, END = "<!-- the exceptions: begin -->\n", "<!-- the exceptions: end -->\n"
 
 # `excuses(call, difference)` says whether a difference of a call is this exception's.
@@ -239,7 +239,7 @@ UNKNOWN = (
 )
 
 
-@named("unknown-keys", "An [unknown key](#unknown-configuration-keys) is an error. Kafka Connect ignores it.")
+@named("unknown-keys", "An [unknown key](../docs/reference/connect-compatibility.md#unknown-configuration-keys) is an error. Kafka Connect ignores it.")
 def _(call, difference):
     keys = [key for key in UNKNOWN if given(call, key)]
     return bool(keys) and (difference.at == ".error_count" or difference.at.startswith(tuple(f".configs[{key}]" for key in keys)))

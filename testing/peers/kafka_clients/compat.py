@@ -2,7 +2,7 @@
 
 Each client's program (NAME_client.*, had as clients.py says) writes what came of its cells; this one starts the server, makes
 their topics, looks into the log's files whether the codecs arrived as such, and holds all of it against
-the table in docs/reference/clients.md: a cell that changes fails until the table says so.
+the table in internals/kafka-clients.md: a cell that changes fails until the table says so.
 `HIGHWATER_WRITE_DOCS=1` writes the table. CLIENTS=name,name runs some only. APACHE=1 runs them against
 Apache Kafka instead, to see whether a program or the server is wrong; the table stays as it is.
 
@@ -32,7 +32,7 @@ from testing.support.paths import REPOSITORY
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
-PAGE = os.path.join(REPOSITORY, "docs", "reference", "clients.md")
+PAGE = os.path.join(REPOSITORY, "internals", "kafka-clients.md")
 BEGIN, END = "<!-- the table: begin -->\n", "<!-- the table: end -->\n"
 # Nothing that a client does takes longer.
 PATIENCE = 1800
@@ -180,7 +180,7 @@ def hold_against_page(found):
         with open(PAGE, "w", encoding="utf-8") as file:
             file.write(before + BEGIN + found + END + after)
         return True
-    print(f"The table is another one than in docs/reference/clients.md:\n{found}")
+    print(f"The table is another one than in internals/kafka-clients.md:\n{found}")
     return False
 
 
