@@ -72,6 +72,13 @@ class Catalogs(MemoryBucketTest):
         tokens = [request.headers["x-amz-security-token"] for request in self.gateway.requests]
         self.assertEqual(len(tokens), len(set(tokens)))
 
+    def test_lakekeeper_with_keys_that_are_revoked(self):
+        self.imitate(profiles.LAKEKEEPER)
+        self.check()
+        self.service.tokens.clear()
+        self.change()
+        self.assert_mirrored()
+
     def test_lakekeeper_with_an_endpoint_that_is_not_allowed(self):
         self.imitate(profiles.LAKEKEEPER)
         other = self.open_gateway("")

@@ -6,6 +6,7 @@ import atexit
 import functools
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from testing.e2e.iceberg import partitioned
 from testing.e2e.iceberg.production import CatalogTest, ProductionTest, reference, root
@@ -135,6 +136,21 @@ class Maintenance(CatalogTest):
             self.sql(f"ALTER TABLE sales {change}")
             self.replicate()
         check()
+
+    def test_erasure_removes_the_files_of_a_compaction(self):
+        # Without statistics, the manifests do not show that Spark's files have the dropped column.
+        self.replicate(
+            "--sink-set=iceberg.table.public.items.partition.by=bucket(2, id)",
+            "--sink-set=iceberg.properties=write.metadata.metrics.column.note=none",
+        )
+        self.call("rewrite_data_files", REWRITE_ALL)
+        rows = spark().sql(f"SELECT file_path FROM rest.{self.name}.items.files")
+        files = [Path(row["file_path"].removeprefix("file:")) for row in rows]
+        self.assertEqual([file.exists() and not file.name.startswith("hw-") for file in files], [True, True])
+        self.sql("ALTER TABLE items DROP note")
+        self.replicate("--sink-set=iceberg.erasure.max.age.ms=0", "--sink-set=iceberg.snapshot.max.age.ms=0")
+        wait_until("the files are gone", lambda: not any(file.exists() for file in files))
+        self.assert_both_readers_agree()
 
     def test_another_writers_update_is_reported_and_repaired(self):
         self.replicate()

@@ -1,7 +1,7 @@
 """The types of PostgreSQL and MariaDB, in a snapshot and in changes, as outside readers and `verify` see them."""
 
 # suite: part=iceberg/types
-# suite: part=iceberg/types-long only=.test_other_readers,.Unfit full
+# suite: part=iceberg/types-long only=.test_other_readers,.Unfit,.Decimals. full
 
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -147,3 +147,16 @@ class UnfitInMariaDb(Unfit):
     engine = "mysql"
     value = "0000-00-00"
     preparation = "SET sql_mode = '';"
+
+
+class Decimals(LakeTest):
+    def test_a_domain_is_named_and_takes_a_chosen_type(self):
+        self.sql("""CREATE DOMAIN price numeric(9, 2); CREATE TABLE t (id int PRIMARY KEY, a price, b price, c money);
+            INSERT INTO t VALUES (1, 1.5, 1.5, -1234.5)""")
+        printed = self.replicate(
+            "--sink-set=iceberg.decimal.type=decimal(20,4)", "--sink-set=iceberg.column.public.t.a.type=decimal(9,2)"
+        )
+        self.assertIn("become strings: public.t.b;", printed)
+        expected = {"id": 1, "a": Decimal("1.5"), "b": "1.50", "c": Decimal("-1234.5")}
+        self.assertEqual(readers.rows(self.table("t")), [expected])
+        self.verify()

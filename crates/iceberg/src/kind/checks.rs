@@ -25,6 +25,8 @@ pub(super) const PUBLISH_GENERATED: &str = "publish.generated.columns";
 pub(super) const PUBLISHABLE: &str =
     "attgenerated = 's' AND current_setting('server_version_num')::int >= 180000";
 const UNBOUNDED: &str = "atttypid = 'money'::regtype OR atttypid = 'numeric'::regtype AND (atttypmod < 0 OR (atttypmod - 4) >> 16 > 38)";
+/// The sink cannot tell these domains from text, so the default decimal type does not apply to them.
+const DECIMAL_DOMAIN: &str = "atttypid IN (SELECT oid FROM pg_type WHERE typtype = 'd' AND typoutput IN ('numeric_out'::regproc, 'cash_out'::regproc))";
 
 /// Returns the table and the name of each column of a PostgreSQL source that meets a condition.
 pub(super) async fn columns_where(
@@ -72,11 +74,13 @@ pub(super) async fn warn_of_columns(
         ));
     }
     let given = &draft.options.sink_settings;
-    if draft.stored_sink.is_some() || given.contains_key(DEFAULT_DECIMAL) {
+    if draft.stored_sink.is_some() {
         return Ok(());
     }
     let strings = given.get(STRING_COLUMNS).map(plain).unwrap_or_default();
-    let mut numbers = selected(columns_where(source, UNBOUNDED).await?);
+    let has_default = given.contains_key(DEFAULT_DECIMAL);
+    let unchosen = format!("{DECIMAL_DOMAIN} OR NOT {has_default} AND ({UNBOUNDED})");
+    let mut numbers = selected(columns_where(source, &unchosen).await?);
     numbers.retain(|name| {
         !given.contains_key(&column_key(name))
             && !generated.contains(name)
@@ -84,7 +88,7 @@ pub(super) async fn warn_of_columns(
     });
     if let Some(first) = numbers.first() {
         let warning = format!(
-            "these numeric columns become strings: {}; choose a type with a sink setting such as {}=decimal(38,9), or with {DEFAULT_DECIMAL} before the tables are created",
+            "these numeric columns become strings: {}; choose a type with a sink setting such as {}=decimal(38,9), or, except for domains, with {DEFAULT_DECIMAL} before the tables are created",
             numbers.join(", "),
             column_key(first)
         );

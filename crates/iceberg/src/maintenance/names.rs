@@ -9,6 +9,8 @@ use uuid::fmt::Hyphenated;
 
 use crate::format::TableMetadata;
 
+pub(super) const EXPIRED_SUFFIX: &str = ".expired.stats";
+
 /// Creates and recognises the names of one table's files.
 #[derive(Clone)]
 pub(crate) struct FileNames {
@@ -51,9 +53,19 @@ impl FileNames {
         format!("{}/hw-{}-{}.draft.stats", self.metadata_folder, self.epoch, self.new_id())
     }
 
+    /// Returns a new path for the list of other writers' files that an expiry frees.
+    pub(super) fn expired(&self) -> String {
+        format!("{}/hw-{}-{}{EXPIRED_SUFFIX}", self.metadata_folder, self.epoch, self.new_id())
+    }
+
     fn new_id(&self) -> Uuid {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         Uuid::from_u64_pair(self.table, high ^ low)
+    }
+
+    /// Returns true if another engine created the file at `path`.
+    pub(crate) fn is_foreign(&self, path: &str) -> bool {
+        path.rsplit('/').next().and_then(|name| self.epoch_of(name)).is_none()
     }
 
     /// Returns None for any name that a writer of this table has not created, including a copy's.
@@ -61,8 +73,11 @@ impl FileNames {
         let (epoch, id) = if let Some(rest) = name.strip_prefix("hw-") {
             let (epoch, rest) = rest.split_once('-')?;
             let (id, suffix) = rest.split_at_checked(Hyphenated::LENGTH)?;
-            matches!(suffix, ".parquet" | ".deletes.parquet" | ".keys.stats" | ".draft.stats")
-                .then_some((epoch, id))?
+            matches!(
+                suffix,
+                ".parquet" | ".deletes.parquet" | ".keys.stats" | ".draft.stats" | EXPIRED_SUFFIX
+            )
+            .then_some((epoch, id))?
         } else if let Some(rest) = name.strip_prefix("snap-") {
             let (_snapshot_id, rest) = rest.strip_suffix(".avro")?.split_once('-')?;
             rest.split_once('-')?

@@ -1,13 +1,17 @@
-//! Finds the files of a writer that nothing refers to.
+//! Finds the files that nothing refers to.
+//!
+//! A writer's own files are known by their names. Another writer's unreferenced file may belong to a
+//! commit in progress, so it counts only if an expired snapshot had it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use twox_hash::XxHash3_128;
 
 use super::FileNames;
-use crate::error::Result;
+use super::names::EXPIRED_SUFFIX;
+use crate::error::{Error, Result};
 use crate::format::{ManifestFile, Status, TableMetadata, decode_manifest, decode_manifest_list};
-use crate::storage::{Listed, Storage};
+use crate::storage::{Listed, Location, Storage};
 
 /// Ignores the folder, which engines spell in different ways.
 fn name_hash(path: &str) -> u64 {
@@ -18,13 +22,46 @@ fn name_hash(path: &str) -> u64 {
 #[derive(Default)]
 pub(crate) struct References {
     children: HashMap<u64, Vec<u64>>,
+    /// The paths of the cached files that other writers created.
+    foreign: BTreeSet<String>,
+    /// Whether the last search left an expired file, because it is outside the table's folders.
+    pub(crate) has_left_files: bool,
 }
 
 impl References {
-    /// Returns the listed files up to this epoch that are in no snapshot and not in `in_use`.
+    /// Lists the other writers' files that only the `expiring` snapshots have. The list is stored
+    /// before the expiry, because nothing else names them after a crash.
+    pub(crate) fn record_expiring(
+        &mut self,
+        storage: &Storage,
+        metadata: &TableMetadata,
+        names: &FileNames,
+        expiring: &[i64],
+    ) -> Result<()> {
+        let mut retained = Vec::new();
+        for snapshot in &metadata.snapshots {
+            match self.read_list(storage, names, &snapshot.manifest_list) {
+                Ok(list) if !expiring.contains(&snapshot.snapshot_id) => retained.push(list),
+                // A damaged snapshot must still expire, and each file is checked before its deletion.
+                Ok(_) | Err(Error::NotFound(_) | Error::Invalid(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let reachable = self.reachable_from(retained);
+        let freed: Vec<_> =
+            self.foreign.iter().filter(|path| !reachable.contains(&name_hash(path))).collect();
+        if !freed.is_empty() {
+            storage.write(&names.expired(), serde_json::to_vec(&freed)?)?;
+        }
+        self.retain(&reachable);
+        Ok(())
+    }
+
+    /// Returns the listed files up to this epoch, and the recorded ones, that are in no snapshot and
+    /// not in `in_use`. They must be deleted in the returned order.
     ///
-    /// The caller must have committed in its epoch and have no uncommitted files. Then no writer can
-    /// still commit one of these files, even if the caller has been replaced since.
+    /// Before it deletes them, the caller must have committed in its epoch and have no uncommitted
+    /// files. Then no writer can still commit one of them, even if the caller has been replaced since.
     pub(crate) fn find_orphans<'a>(
         &mut self,
         storage: &Storage,
@@ -33,30 +70,66 @@ impl References {
         listed: Vec<Listed>,
         in_use: impl Iterator<Item = &'a str>,
     ) -> Result<Vec<String>> {
-        let mut unvisited: Vec<_> = in_use.map(name_hash).collect();
+        let mut roots: Vec<_> = in_use.map(name_hash).collect();
         for snapshot in &metadata.snapshots {
-            unvisited.push(self.read_list(storage, &snapshot.manifest_list)?);
+            roots.push(self.read_list(storage, names, &snapshot.manifest_list)?);
         }
-        let mut reachable = HashSet::new();
-        while let Some(file) = unvisited.pop() {
-            if reachable.insert(file) {
-                unvisited.extend(self.children.get(&file).into_iter().flatten());
-            }
-        }
-        self.children.retain(|file, _| reachable.contains(file));
+        let reachable = self.reachable_from(roots);
+        self.retain(&reachable);
+        self.has_left_files = false;
 
+        let folders = [&metadata.location, &names.data_folder, &names.metadata_folder];
         let mut orphans = Vec::new();
         for file in listed {
             let is_own = names.epoch_of(&file.name).is_some_and(|epoch| epoch <= names.epoch);
-            if is_own && !reachable.contains(&name_hash(&file.name)) {
+            if !is_own || reachable.contains(&name_hash(&file.name)) {
+                continue;
+            }
+            let mut is_needed = false;
+            for path in recorded_paths(storage, &file)? {
+                if reachable.contains(&name_hash(&path)) {
+                    is_needed = true;
+                } else if folders.iter().any(|folder| Location::is_below(&path, folder)) {
+                    orphans.push(path);
+                } else if !matches!(storage.open(&path), Err(Error::NotFound(_))) {
+                    // An imported file may also belong to another table.
+                    tracing::warn!(path, "an expired file outside its table's folders is kept");
+                    self.has_left_files = true;
+                    is_needed = true;
+                }
+            }
+            if !is_needed {
                 orphans.push(file.location);
             }
         }
         Ok(orphans)
     }
 
-    fn read_list(&mut self, storage: &Storage, path: &str) -> Result<u64> {
-        let hash = name_hash(path);
+    fn reachable_from(&self, mut unvisited: Vec<u64>) -> HashSet<u64> {
+        let mut reachable = HashSet::new();
+        while let Some(file) = unvisited.pop() {
+            if reachable.insert(file) {
+                unvisited.extend(self.children.get(&file).into_iter().flatten());
+            }
+        }
+        reachable
+    }
+
+    fn retain(&mut self, reachable: &HashSet<u64>) {
+        self.children.retain(|file, _| reachable.contains(file));
+        self.foreign.retain(|path| reachable.contains(&name_hash(path)));
+    }
+
+    /// Returns a file's hash, and keeps its path if another writer created it.
+    fn register(&mut self, names: &FileNames, path: &str) -> u64 {
+        if names.is_foreign(path) {
+            self.foreign.insert(path.to_owned());
+        }
+        name_hash(path)
+    }
+
+    fn read_list(&mut self, storage: &Storage, names: &FileNames, path: &str) -> Result<u64> {
+        let hash = self.register(names, path);
         if self.children.contains_key(&hash) {
             return Ok(hash);
         }
@@ -64,21 +137,35 @@ impl References {
             decode_manifest_list(&storage.read(path)?).map_err(|error| error.context(path))?;
         let children = manifests
             .iter()
-            .map(|manifest| self.read_manifest(storage, manifest))
+            .map(|manifest| self.read_manifest(storage, names, manifest))
             .collect::<Result<_>>()?;
         self.children.insert(hash, children);
         Ok(hash)
     }
 
-    fn read_manifest(&mut self, storage: &Storage, manifest: &ManifestFile) -> Result<u64> {
-        let hash = name_hash(&manifest.manifest_path);
+    fn read_manifest(
+        &mut self,
+        storage: &Storage,
+        names: &FileNames,
+        manifest: &ManifestFile,
+    ) -> Result<u64> {
+        let hash = self.register(names, &manifest.manifest_path);
         if self.children.contains_key(&hash) {
             return Ok(hash);
         }
         let entries = decode_manifest(&storage.read(&manifest.manifest_path)?, manifest)?;
         let live = entries.iter().filter(|entry| entry.status != Status::Deleted);
-        self.children
-            .insert(hash, live.map(|entry| name_hash(&entry.data_file.file_path)).collect());
+        let files = live.map(|entry| self.register(names, &entry.data_file.file_path)).collect();
+        self.children.insert(hash, files);
         Ok(hash)
     }
+}
+
+/// Returns the paths in a file of [`References::record_expiring`], and none for any other file.
+fn recorded_paths(storage: &Storage, file: &Listed) -> Result<Vec<String>> {
+    if !file.name.ends_with(EXPIRED_SUFFIX) {
+        return Ok(Vec::new());
+    }
+    // No expiry has followed a list that a crash truncated.
+    Ok(serde_json::from_slice(&storage.read(&file.location)?).unwrap_or_default())
 }

@@ -7,6 +7,7 @@ use highwater_connector::KeyType::{List, String as Text};
 use highwater_connector::{Config, ConfigKey, Problem, keys, name_parts};
 
 use crate::format::{Properties, Transform, Type};
+use crate::storage::Location;
 
 pub(crate) const DEFAULT_DECIMAL: &str = "iceberg.decimal.type";
 const PROPERTIES: &str = "iceberg.properties";
@@ -120,9 +121,26 @@ fn properties(text: &str) -> Result<Properties, &'static str> {
         if name.is_empty() || name == "format-version" || name.starts_with("highwater.") {
             return Err("cannot set format-version, highwater.* or a property without a name");
         }
+        check_property(name, value.trim())?;
         Ok((name.to_owned(), value.trim().to_owned()))
     };
     text.split(',').map(entry).collect()
+}
+
+/// Checks the properties that the sink follows, because no setting can correct an existing table.
+fn check_property(name: &str, value: &str) -> Result<(), &'static str> {
+    match name {
+        "write.data.path" | "write.metadata.path" if Location::parse(value).is_err() => Err(
+            "must set write.data.path and write.metadata.path to an absolute path or an s3:// URL",
+        ),
+        "gc.enabled" if value.to_ascii_lowercase().parse::<bool>().is_err() => {
+            Err("must set gc.enabled to true or false")
+        }
+        _ if name.starts_with("history.expire.") && value.parse::<u64>().is_err() => {
+            Err("must set history.expire.* to whole numbers without a unit")
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Splits a list at the commas outside of parentheses and quotes.
@@ -200,6 +218,10 @@ mod tests {
             ("table.t.partition.by", &["a"]),
             ("table.s.t.sort.by", &["a up", "day(a)"]),
             ("properties", &["a", "format-version=3", "highwater.complete=true"]),
+            (
+                "properties",
+                &["write.data.path=x", "gc.enabled=1", "history.expire.max-ref-age-ms=7d"],
+            ),
             ("decimal.type", &["double", "decimal(39,0)", "decimal(2,3)"]),
             ("column.t.c.type", &["decimal(9,2)"]),
         ] {

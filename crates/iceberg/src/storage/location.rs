@@ -1,6 +1,6 @@
 //! Parses the locations in Iceberg metadata. They resemble URLs, but are not percent-encoded.
 
-use std::path::Path;
+use std::path::{Component, Path};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Location<'a> {
@@ -32,6 +32,19 @@ impl<'a> Location<'a> {
         }
     }
 
+    /// Returns whether a file is below a folder, however the two spell their scheme.
+    pub(crate) fn is_below(file: &'a str, folder: &'a str) -> bool {
+        match (Self::parse(file), Self::parse(folder)) {
+            (Ok(Self::Local(file)), Ok(Self::Local(folder))) => file
+                .strip_prefix(folder)
+                .is_ok_and(|rest| rest.components().all(|part| part != Component::ParentDir)),
+            (Ok(Self::S3 { bucket, key }), Ok(Self::S3 { bucket: other, key: prefix })) => {
+                bucket == other && Path::new(key).starts_with(prefix)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether two texts name the same place, possibly through symbolic links.
     pub(crate) fn same(first: &'a str, second: &'a str) -> bool {
         match (Self::parse(first), Self::parse(second)) {
@@ -40,6 +53,20 @@ impl<'a> Location<'a> {
                 first.canonicalize().is_ok_and(|real| second.canonicalize().ok() == Some(real))
             }
             _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_contains_only_its_descendants() {
+        assert!(Location::is_below("file:/t/data/day=1/f", "file:///t"));
+        assert!(Location::is_below("s3a://b/t/f", "s3://b/t/"));
+        for file in ["/t2/f", "/t/../f", "s3://b/t2/f", "s3://b/t/../f", "s3://c/t/f"] {
+            assert!(!Location::is_below(file, "/t") && !Location::is_below(file, "s3://b/t"));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::TableWriter;
 use super::contents::Contents;
-use crate::format::{DataFile, now_ms};
+use crate::format::{DataFile, TableMetadata, now_ms};
 use crate::maintenance::keeps_removed_files;
 
 /// An erasure that may take several passes. It ignores later files, so it ends while deletes continue.
@@ -14,12 +14,22 @@ pub(super) struct Erasure {
     last_file: u32,
 }
 
+/// Returns true if other engines may leave columns out of a file's statistics.
+fn limits_statistics(metadata: &TableMetadata) -> bool {
+    const DESCRIBED_BY_DEFAULT: i32 = 100;
+    metadata.last_column_id > DESCRIBED_BY_DEFAULT
+        || metadata.properties.keys().any(|name| name.starts_with("write.metadata.metrics."))
+}
+
 impl Contents {
     /// Returns the ids of the files with a deleted row or a dropped column, in ascending order.
-    fn erasable_files(&self) -> impl Iterator<Item = u32> {
+    fn erasable_files(&self, metadata: &TableMetadata) -> impl Iterator<Item = u32> {
         let fields: HashSet<_> = self.schema.fields.iter().map(|field| field.id).collect();
+        let may_hide_dropped = limits_statistics(metadata)
+            && (1..=metadata.last_column_id).any(|id| !fields.contains(&id));
         let has_dropped = |file: &&DataFile| {
             file.column_sizes.keys().chain(file.value_counts.keys()).any(|id| !fields.contains(id))
+                || may_hide_dropped && self.names.is_foreign(&file.file_path)
         };
         let committed =
             self.files.manifests.iter().flat_map(|it| &it.entries).map(|it| &it.data_file);
@@ -35,8 +45,11 @@ impl Contents {
 impl TableWriter {
     /// Updates the time of the oldest deleted value. Values without a time get `default_ms`.
     pub(super) fn date_erasable(&mut self, default_ms: i64) {
-        let first =
-            self.contents.options.erasure_age.and_then(|_| self.contents.erasable_files().next());
+        let first = self
+            .contents
+            .options
+            .erasure_age
+            .and_then(|_| self.contents.erasable_files(self.metadata()).next());
         let ended = self.erasure.take_if(|erasure| first.is_none_or(|id| id > erasure.last_file));
         let since = ended.map(|erasure| erasure.began_ms).or(self.erasable_since_ms);
         self.erasable_since_ms = first.map(|_| since.unwrap_or(default_ms));
@@ -53,7 +66,8 @@ impl TableWriter {
     pub(super) fn files_to_erase(&mut self) -> Vec<u32> {
         let last_file = self.contents.files.ids().pop().unwrap_or(0);
         let erasure = *self.erasure.get_or_insert(Erasure { began_ms: now_ms(), last_file });
-        let due = self.contents.erasable_files().take_while(|id| *id <= erasure.last_file);
+        let due =
+            self.contents.erasable_files(self.metadata()).take_while(|id| *id <= erasure.last_file);
         self.contents.one_pass(due.map(|id| vec![id]))
     }
 
@@ -66,6 +80,8 @@ impl TableWriter {
             Some("its property gc.enabled is false")
         } else if self.maintenance.is_cleanup_failing() {
             Some("the storage does not let the sink list or delete files")
+        } else if self.maintenance.references.has_left_files {
+            Some("another writer added files outside its folders, which the server's log names")
         } else if keeps_removed_files(self.metadata(), age, now_ms())
             && self.snapshots_to_expire().is_empty()
         {

@@ -27,7 +27,9 @@ pub(super) struct Maintenance {
     has_run_since_commit: bool,
     /// The snapshots that existed at the last check for orphans.
     known_snapshots: Option<Vec<i64>>,
-    references: References,
+    /// Whether the files were checked for an interrupted erasure.
+    is_searched: bool,
+    pub(super) references: References,
     cleanup_failed: Option<Instant>,
 }
 
@@ -52,7 +54,7 @@ impl TableWriter {
         }
         // Only a writer that has committed may delete files, and the table may never change again.
         if self.maintenance.last_commit.is_none()
-            && (self.expiry_frees_files() || self.is_erasure_due())
+            && (self.expiry_frees_files() || self.is_erasure_due() || self.has_unerased_files()?)
         {
             self.fence()?;
         }
@@ -126,13 +128,28 @@ impl TableWriter {
         plan_expiry(self.metadata(), self.contents.options.retention, now_ms())
     }
 
-    /// Returns true if a snapshot that is due to expire has files that its successor removed.
+    /// Returns false if each snapshot that is due to expire has a successor with all of its files.
     fn expiry_frees_files(&self) -> bool {
-        let expired: HashSet<_> = self.snapshots_to_expire().into_iter().collect();
-        self.metadata().snapshots.iter().any(|snapshot| {
-            snapshot.parent_snapshot_id.is_some_and(|parent| expired.contains(&parent))
-                && snapshot.summary.get("removed-files-size").is_some_and(|size| size != "0")
+        let successors = self.metadata().snapshots.iter().filter(|snapshot| {
+            snapshot.summary.get("removed-files-size").is_none_or(|size| size == "0")
+        });
+        let covered: HashSet<_> = successors.filter_map(|it| it.parent_snapshot_id).collect();
+        self.expiry().iter().any(|update| match update {
+            Update::RemoveSnapshots(ids) => ids.iter().any(|id| !covered.contains(id)),
+            _ => true,
         })
+    }
+
+    /// Checks once whether the previous writer ended between an expiry and its deletions.
+    fn has_unerased_files(&mut self) -> Result<bool> {
+        let erases = self.contents.options.erasure_age.is_some() && self.may_delete();
+        if !erases || !self.state.has_deleted || self.maintenance.is_searched {
+            return Ok(false);
+        }
+        self.maintenance.is_searched = true;
+        // The clean-up reports a failed listing, and repeats it.
+        let Ok(listed) = self.list_files() else { return Ok(true) };
+        Ok(!self.find_orphans(listed)?.is_empty())
     }
 
     /// Returns the expiry that is due. The snapshots of an expired tag follow in the next one.
@@ -154,6 +171,13 @@ impl TableWriter {
         let updates = self.expiry();
         if updates.is_empty() {
             return Ok(());
+        }
+        let Contents { storage, names, options, .. } = &self.contents;
+        if options.erasure_age.is_some()
+            && let Some(Update::RemoveSnapshots(ids)) = updates.last()
+        {
+            let references = &mut self.maintenance.references;
+            references.record_expiring(storage, &self.table.metadata, names, ids)?;
         }
         match self.catalog.commit(&self.table, &self.metadata().unchanged(), &updates)? {
             Commit::Committed(current) => self.follow(*current),
@@ -191,15 +215,12 @@ impl TableWriter {
             if self.maintenance.cleanup_failed.is_some_and(|at| at.elapsed() < CLEANUP_PAUSE) {
                 return Ok(());
             }
-            let Contents { storage, names, .. } = &self.contents;
-            let folders = [&names.data_folder, &names.metadata_folder].into_iter();
-            let deleted =
-                match folders.map(|folder| storage.list(folder)).collect::<Result<Vec<_>>>() {
-                    Ok(listed) => self.find_orphans(listed.concat())?.iter().try_for_each(|path| {
-                        self.contents.storage.delete(path).map(|()| self.counts.files_removed += 1)
-                    }),
-                    Err(error) => Err(error),
-                };
+            let deleted = match self.list_files() {
+                Ok(listed) => self.find_orphans(listed)?.iter().try_for_each(|path| {
+                    self.contents.storage.delete(path).map(|()| self.counts.files_removed += 1)
+                }),
+                Err(error) => Err(error),
+            };
             self.maintenance.cleanup_failed = deleted.is_err().then(Instant::now);
             // The rows do not depend on the clean-up.
             if let Err(error) = deleted {
@@ -209,6 +230,11 @@ impl TableWriter {
         }
         self.maintenance.known_snapshots = Some(snapshots);
         Ok(())
+    }
+
+    fn list_files(&self) -> Result<Vec<Listed>> {
+        let Contents { storage, names, .. } = &self.contents;
+        Ok([storage.list(&names.data_folder)?, storage.list(&names.metadata_folder)?].concat())
     }
 
     fn find_orphans(&mut self, mut listed: Vec<Listed>) -> Result<Vec<String>> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use twox_hash::XxHash3_128;
 
-use super::lake::{Lake, code, commit, row};
+use super::lake::{Fault, Lake, code, commit, row};
 use crate::catalog::Catalog;
 use crate::format::encode_manifest_list;
 use crate::maintenance::{Retention, plan_expiry};
@@ -160,4 +160,70 @@ fn erasure_waits_for_its_age_across_restarts_and_then_leaves_no_value() {
         assert!(!has_secret());
         assert_eq!((lake.rows(), open(0).erasure_obstacle()), (rows, None));
     }
+}
+
+fn erasing(lake: &Lake) -> TableOptions {
+    TableOptions { erasure_age: Some(Duration::ZERO), ..lake.keeping(1) }
+}
+
+#[test]
+fn erasure_removes_the_expired_files_of_other_writers_despite_a_crash() {
+    for fault in [Fault::None, Fault::CrashBefore, Fault::CrashAfter, Fault::RequestLost] {
+        let lake = Lake::with_key(&[1]);
+        lake.write([row(1, "secret")]);
+        lake.compact_outside();
+        lake.compact_outside();
+        let uncommitted = lake.table().metadata.path("data/uncommitted.parquet");
+        lake.storage().write(&uncommitted, vec![0]).unwrap();
+        let mut writer = lake.open(erasing(&lake)).unwrap();
+        writer.delete(row(1, "")).unwrap();
+        commit(&mut writer);
+        lake.faults.lock().push_back(fault);
+        let _ = writer.maintain();
+        let is_retained = lake.table().metadata.snapshots.len() > 1;
+        assert!(!is_retained || lake.paths("data").len() == 4, "{fault:?}");
+
+        lake.open(erasing(&lake)).unwrap().maintain().unwrap();
+        assert_eq!(lake.paths("data"), [uncommitted], "{fault:?}");
+        let is_left = |path: &String| path.contains("outside-") || path.ends_with(".stats");
+        assert!(!lake.paths("metadata").iter().any(is_left), "{fault:?}");
+    }
+}
+
+#[test]
+fn erasure_reports_a_file_outside_the_table_until_it_is_deleted() {
+    let lake = Lake::with_key(&[1]);
+    let location = lake.write([row(1, "secret")]).metadata().location.clone();
+    lake.edit_metadata(|it| it["location"] = format!("{location}2").into());
+    lake.compact_outside();
+    let imported = [lake.paths("data"), lake.paths("metadata")].concat();
+    lake.edit_metadata(|it| it["location"] = location.into());
+    let mut writer = lake.open(erasing(&lake)).unwrap();
+    writer.truncate().unwrap();
+    commit(&mut writer);
+    let warns = || {
+        let mut writer = lake.open(erasing(&lake)).unwrap();
+        writer.maintain().unwrap();
+        writer.erasure_obstacle().is_some()
+    };
+    assert_eq!([warns(), warns()], [true; 2]);
+    imported.iter().for_each(|path| lake.storage().delete(path).unwrap());
+    assert!(!warns());
+}
+
+#[test]
+fn a_removed_tag_frees_its_files_in_a_table_that_is_idle_since_a_restart() {
+    let lake = Lake::with_key(&[1]);
+    lake.write([row(1, "tagged")]);
+    lake.edit_metadata(|it| {
+        it["refs"]["audit"] = json!({"type": "tag", "snapshot-id": it["current-snapshot-id"]});
+    });
+    lake.write([row(1, "new")]);
+    let restart = || {
+        lake.open(lake.keeping(1)).unwrap().maintain().unwrap();
+        lake.paths("data").len()
+    };
+    assert_eq!(restart(), 2);
+    lake.edit_metadata(|it| it["refs"] = json!({}));
+    assert_eq!(restart(), 1);
 }
