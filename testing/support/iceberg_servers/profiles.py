@@ -25,6 +25,8 @@ class Profile:
     headers: dict[str, str] = field(default_factory=dict)
     # The member of a table's description that has its keys. They are then valid only for that table.
     vends_in: str = ""
+    # Whether only `/v1/config` names the storage's endpoint.
+    has_general_endpoint: bool = False
     has_data_path: bool = False
     has_delete_files: bool = True
 
@@ -36,7 +38,7 @@ S3_TABLES = Profile(has_plain_names=True, lists_and_deletes=False)
 POLARIS = Profile(headers={"polaris-realm": "shop"}, vends_in="storage-credentials")
 LAKEKEEPER = SNOWFLAKE = Profile(vends_in="storage-credentials")
 UNITY = Profile(vends_in="config", has_data_path=True, has_delete_files=False)
-R2 = Profile(vends_in="config", throttling=Reply(429, b"", {"Retry-After": "1"}))
+R2 = Profile(vends_in="config", has_general_endpoint=True, throttling=Reply(429, b"", {"Retry-After": "1"}))
 
 
 class Service:
@@ -79,6 +81,8 @@ class Service:
         request.headers.pop("content-length", None)
         reply = request.forward()
         body = json.loads(reply.body.replace(b'"location":"file://', f'"location":"{BUCKET_URL}'.encode()) or "{}")
+        if "/v1/config" in request.path and self.profile.has_general_endpoint:
+            body["defaults"]["s3.endpoint"] = self.endpoint
         if table := body.get("metadata"):
             if self.profile.has_data_path:
                 table["properties"]["write.data.path"] = table["location"] + "/managed"
@@ -89,7 +93,7 @@ class Service:
     def credentials(self, location: str, token: str) -> dict[str, Any]:
         self.tokens[token] = location.removeprefix(f"{BUCKET_URL}/") + "/"
         keys = {"s3.access-key-id": "lent", "s3.secret-access-key": "vended-key", "s3.session-token": token}
-        config = {"s3.endpoint": self.endpoint}
+        config = {} if self.profile.has_general_endpoint else {"s3.endpoint": self.endpoint}
         if self.profile.vends_in == "config":
             return {"config": config | keys}
         keys["s3.session-token-expires-at-ms"] = str(int(time.time() * 1000) + self.lifetime_ms)
@@ -98,6 +102,8 @@ class Service:
     def storage(self, request: Request) -> Reply:
         profile, path = self.profile, request.path.replace("%2F", "/")
         folder = self.tokens.get(request.headers.get("x-amz-security-token", ""))
+        if profile.vends_in and not folder:
+            return Reply(400, b"<Code>InvalidToken</Code>")
         denials = [
             profile.vends_in and not (folder and folder in path),
             profile.has_data_path and "/data/" in path,

@@ -24,6 +24,8 @@ pub(super) struct RestCatalog {
     /// The catalog's URL, including the version and the warehouse's prefix.
     base: String,
     settings: RestSettings,
+    /// The `defaults` and `overrides` that the catalog announces for all tables.
+    config: Value,
     /// The storage renews its leases through the catalog that owns it.
     this: Weak<Self>,
 }
@@ -68,7 +70,14 @@ impl RestCatalog {
         let prefix = config["overrides"]["prefix"].as_str().or(default);
         let base = format!("{uri}/v1/{}", prefix.unwrap_or_default());
         let base = base.trim_end_matches('/').to_owned();
-        Ok(Arc::new_cyclic(|this| Self { client, storage, base, settings, this: this.clone() }))
+        Ok(Arc::new_cyclic(|this| Self {
+            client,
+            storage,
+            base,
+            settings,
+            config,
+            this: this.clone(),
+        }))
     }
 
     fn namespace_url(&self, namespace: &str) -> String {
@@ -117,7 +126,7 @@ impl RestCatalog {
         } else {
             let reply = self.client.send(&Method::POST, &url, Some(&body))?;
             match inherited {
-                _ if reply.status != StatusCode::BAD_REQUEST => return Ok(reply),
+                _ if !matches!(reply.status.as_u16(), 400 | 422) => return Ok(reply),
                 Some(folder) => format!("{folder}/{}", escape(&name.name)),
                 None => {
                     return Ok(reply.with_hint(
@@ -140,7 +149,8 @@ impl RestCatalog {
                 catalog.upgrade().map_or(Ok(()), |catalog| catalog.load(&name).map(drop))
             });
             let credentials = response.storage_credentials.unwrap_or_default();
-            lease_all(&self.storage, &metadata, &response.config, &credentials, &renewal);
+            let configs = [&response.config, &self.config["overrides"], &self.config["defaults"]];
+            lease_all(&self.storage, &metadata, configs, &credentials, &renewal);
         }
         let metadata_location = response.metadata_location.unwrap_or_default();
         Ok(LoadedTable { name: name.clone(), metadata, metadata_location })

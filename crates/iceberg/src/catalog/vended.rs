@@ -13,11 +13,12 @@ pub(super) struct StorageCredential {
     config: Value,
 }
 
-/// Gives each of a table's folders the credential with the longest prefix, or else that in `config`.
+/// Gives each of a table's folders the credential with the longest prefix, or else that in the first
+/// of `configs`. The others are the catalog's general settings.
 pub(super) fn lease_all(
     storage: &Storage,
     table: &TableMetadata,
-    config: &Value,
+    configs: [&Value; 3],
     credentials: &[StorageCredential],
     renewal: &Renewal,
 ) {
@@ -26,10 +27,15 @@ pub(super) fn lease_all(
     for folder in credentials.iter().map(|credential| &credential.prefix).chain(&own) {
         let path = format!("{folder}/");
         let matching = credentials.iter().filter(|credential| path.starts_with(&credential.prefix));
-        let chosen = matching.max_by_key(|it| it.prefix.len()).map_or(config, |it| &it.config);
+        let chosen = matching.max_by_key(|it| it.prefix.len()).map_or(configs[0], |it| &it.config);
         let setting = |key: &str| {
             // A token belongs to its own keys, whereas the endpoint and the region are shared.
-            let general = config[key].as_str().filter(|_| !key.starts_with("s3.session-token"));
+            let is_shared = matches!(key, "s3.endpoint" | "s3.region" | "client.region");
+            let general = if is_shared {
+                configs.iter().find_map(|config| config[key].as_str())
+            } else {
+                configs[0][key].as_str().filter(|_| !key.starts_with("s3.session-token"))
+            };
             chosen[key].as_str().or(general).map(str::to_owned)
         };
         if let Some(lease) = Lease::read(setting, renewal) {

@@ -117,11 +117,15 @@ impl fmt::Debug for Http {
     }
 }
 
-/// AWS Glue throttles with status 400, and names the cause in a header.
+/// AWS throttles with status 400, and names the cause in a header or in the body.
 pub(crate) fn is_throttled(response: &Response<Bytes>) -> bool {
-    let kind = response.headers().get("x-amzn-errortype").and_then(|kind| kind.to_str().ok());
-    response.status() == 429
-        || response.status() == 400 && kind.is_some_and(|kind| kind.contains("Throttl"))
+    if response.status() != 400 {
+        return response.status() == 429;
+    }
+    let header = response.headers().get("x-amzn-errortype").and_then(|kind| kind.to_str().ok());
+    let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    let kinds = [header, body["__type"].as_str(), body["error"]["type"].as_str()];
+    kinds.into_iter().flatten().any(|kind| kind.contains("Throttl"))
 }
 
 fn retry_after(response: &Response<Bytes>, now: jiff::Timestamp) -> Option<Duration> {
@@ -151,6 +155,18 @@ pub(crate) fn base_url(text: &str) -> Result<String, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn throttling_is_read_from_the_type_of_an_error() {
+        for (body, expected) in [
+            (r#"{"__type": "ThrottlingException"}"#, true),
+            (r#"{"error": {"type": "ThrottlingException"}}"#, true),
+            (r#"{"error": {"message": "no table Throttles"}}"#, false),
+        ] {
+            let response = Response::builder().status(400).body(Bytes::from(body)).unwrap();
+            assert_eq!(is_throttled(&response), expected, "{body}");
+        }
+    }
 
     #[test]
     fn retry_after_is_seconds_or_a_date_and_is_limited() {

@@ -213,7 +213,7 @@ impl HttpService for Transport {
         }
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
         let response = self.http.send(request).await;
-        let is_denied = response.as_ref().is_ok_and(|response| response.status() == 403);
+        let is_denied = response.as_ref().is_ok_and(refuses_keys);
         match response.and_then(check_status) {
             // The keys may have been revoked, and the task gets new ones when it starts again.
             Err(Error::Rejected(what)) if is_denied && self.peer == Peer::Leased => {
@@ -229,15 +229,26 @@ impl HttpService for Transport {
     }
 }
 
+fn error_code(response: &Response<Bytes>) -> String {
+    let body = String::from_utf8_lossy(response.body());
+    let code = body.split_once("<Code>").map_or("", |(_, rest)| rest);
+    code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
+}
+
+fn refuses_keys(response: &Response<Bytes>) -> bool {
+    match response.status().as_u16() {
+        400 => matches!(&*error_code(response), "InvalidToken" | "TokenRefreshRequired"),
+        status => matches!(status, 401 | 403),
+    }
+}
+
 /// Classifies a failure. Only its code is kept, because the body can quote the session token.
 fn check_status(response: Response<Bytes>) -> Result<Response<Bytes>> {
     let status = response.status();
     if status.is_success() {
         return Ok(response);
     }
-    let body = String::from_utf8_lossy(response.body());
-    let code = body.split_once("<Code>").map_or("", |(_, rest)| rest);
-    let code: String = code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect();
+    let code = error_code(&response);
     let mut what = format!("S3 responded with {status}");
     if !code.is_empty() {
         what += &format!(" ({code})");
