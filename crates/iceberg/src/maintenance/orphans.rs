@@ -22,14 +22,17 @@ fn name_hash(path: &str) -> u64 {
 #[derive(Default)]
 pub(crate) struct References {
     children: HashMap<u64, Vec<u64>>,
-    /// The paths of the cached files that other writers created.
-    foreign: BTreeSet<String>,
+    /// The paths of the cached files that a listing would not find: those of other writers, and
+    /// those in an earlier `write.data.path`.
+    unlisted: BTreeSet<String>,
+    /// The data and metadata folders for which the cache is valid.
+    folders: [String; 2],
     /// Whether the last search left an expired file, because it is outside the table's folders.
     pub(crate) has_left_files: bool,
 }
 
 impl References {
-    /// Lists the other writers' files that only the `expiring` snapshots have. The list is stored
+    /// Lists the [`Self::unlisted`] files that only the `expiring` snapshots have. The list is stored
     /// before the expiry, because nothing else names them after a crash.
     pub(crate) fn record_expiring(
         &mut self,
@@ -49,7 +52,7 @@ impl References {
         }
         let reachable = self.reachable_from(retained);
         let freed: Vec<_> =
-            self.foreign.iter().filter(|path| !reachable.contains(&name_hash(path))).collect();
+            self.unlisted.iter().filter(|path| !reachable.contains(&name_hash(path))).collect();
         if !freed.is_empty() {
             storage.write(&names.expired(), serde_json::to_vec(&freed)?)?;
         }
@@ -89,7 +92,9 @@ impl References {
             for path in recorded_paths(storage, &file)? {
                 if reachable.contains(&name_hash(&path)) {
                     is_needed = true;
-                } else if folders.iter().any(|folder| Location::is_below(&path, folder)) {
+                } else if !names.is_foreign(&path)
+                    || folders.iter().any(|folder| Location::is_below(&path, folder))
+                {
                     orphans.push(path);
                 } else if !matches!(storage.open(&path), Err(Error::NotFound(_))) {
                     // An imported file may also belong to another table.
@@ -117,18 +122,24 @@ impl References {
 
     fn retain(&mut self, reachable: &HashSet<u64>) {
         self.children.retain(|file, _| reachable.contains(file));
-        self.foreign.retain(|path| reachable.contains(&name_hash(path)));
+        self.unlisted.retain(|path| reachable.contains(&name_hash(path)));
     }
 
-    /// Returns a file's hash, and keeps its path if another writer created it.
+    /// Returns a file's hash, and keeps its path if a listing would not find it.
     fn register(&mut self, names: &FileNames, path: &str) -> u64 {
-        if names.is_foreign(path) {
-            self.foreign.insert(path.to_owned());
+        let folder = path.rsplit_once('/').unwrap_or_default().0;
+        if names.is_foreign(path) || self.folders.iter().all(|listed| listed != folder) {
+            self.unlisted.insert(path.to_owned());
         }
         name_hash(path)
     }
 
     fn read_list(&mut self, storage: &Storage, names: &FileNames, path: &str) -> Result<u64> {
+        let folders = [&names.data_folder, &names.metadata_folder];
+        if self.folders.each_ref() != folders {
+            self.folders = folders.map(String::clone);
+            self.children.clear();
+        }
         let hash = self.register(names, path);
         if self.children.contains_key(&hash) {
             return Ok(hash);

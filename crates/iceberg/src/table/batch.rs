@@ -10,6 +10,10 @@ use crate::error::Result;
 /// The memory that a change needs beside its row while its batch is applied.
 const CHANGE_OVERHEAD_BYTES: usize = 192;
 
+/// The fraction of the buffer that fetched values may fill while they wait to be sorted. They are
+/// outside the memory budget, and several tables fetch at once.
+const FETCHED_SHARE: usize = 8;
+
 /// An insert, an update or a delete.
 pub(super) struct Change {
     /// The hash of the row to remove.
@@ -257,14 +261,19 @@ fn write_rows(
         contents.append(&row)?;
     }
     waiting.sort_unstable_by_key(|waiting| waiting.base);
+    let mut fetched_bytes = 0;
     for group in waiting.chunk_by_mut(|left, right| left.base.file == right.base.file) {
-        write_with_old_values(group, contents)?;
+        write_with_old_values(group, contents, &mut fetched_bytes)?;
     }
     Ok(())
 }
 
 /// Completes rows from one file. Each is written at once, because the old values can be large.
-fn write_with_old_values(group: &mut [WaitingRow], contents: &mut Contents) -> Result<()> {
+fn write_with_old_values(
+    group: &mut [WaitingRow],
+    contents: &mut Contents,
+    fetched_bytes: &mut usize,
+) -> Result<()> {
     let file = group[0].base.file;
     if contents.is_output(file) {
         contents.close_output()?;
@@ -284,6 +293,11 @@ fn write_with_old_values(group: &mut [WaitingRow], contents: &mut Contents) -> R
             }
         }
         contents.append(&row)?;
+        *fetched_bytes += row_bytes(&row);
+        if *fetched_bytes >= contents.options.buffer_bytes / FETCHED_SHARE {
+            *fetched_bytes = 0;
+            contents.write_arranged()?;
+        }
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::TableWriter;
 use super::contents::Contents;
-use crate::format::{DataFile, TableMetadata, now_ms};
+use crate::format::{DataFile, TableMetadata, Transform, now_ms};
 use crate::maintenance::keeps_removed_files;
 
 /// An erasure that may take several passes. It ignores later files, so it ends while deletes continue.
@@ -60,6 +60,17 @@ impl TableWriter {
         self.contents.options.erasure_age.zip(self.erasable_since_ms).is_some_and(|(age, since)| {
             now_ms().saturating_sub(since) >= (age * 3 / 4).as_millis() as i64
         })
+    }
+
+    /// Returns true if the entries of removed files have a column's values. Any commit drops them.
+    pub(super) fn shows_removed_partitions(&self) -> bool {
+        let has_values = |id| {
+            let spec = self.metadata().spec(id, self.schema()).unwrap_or_default();
+            spec.fields.iter().any(|field| field.transform == Transform::Identity)
+        };
+        let mut manifests = self.contents.files.manifests.iter().map(|manifest| &manifest.file);
+        self.contents.options.erasure_age.is_some()
+            && manifests.any(|it| it.deleted_files_count > 0 && has_values(it.partition_spec_id))
     }
 
     /// Returns the files of the erasure's next pass.

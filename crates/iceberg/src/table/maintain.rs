@@ -54,7 +54,10 @@ impl TableWriter {
         }
         // Only a writer that has committed may delete files, and the table may never change again.
         if self.maintenance.last_commit.is_none()
-            && (self.expiry_frees_files() || self.is_erasure_due() || self.has_unerased_files()?)
+            && (self.expiry_frees_files()
+                || self.is_erasure_due()
+                || self.shows_removed_partitions()
+                || self.has_unerased_files()?)
         {
             self.fence()?;
         }
@@ -81,6 +84,7 @@ impl TableWriter {
 
     fn compact(&mut self, activity: Activity) -> Result<()> {
         let is_due = self.is_erasure_due()
+            || activity == Activity::Idle && self.shows_removed_partitions()
             || self.contents.files.has_stray_deletes()
             || !self.contents.files_to_compact(activity, |_| true).is_empty();
         if !is_due || self.has_draft() {

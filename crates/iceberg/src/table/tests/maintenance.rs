@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::json;
 use twox_hash::XxHash3_128;
 
-use super::lake::{Fault, Lake, code, commit, row};
+use super::lake::{Fault, Lake, code, commit, row, schema};
 use crate::catalog::Catalog;
-use crate::format::encode_manifest_list;
+use crate::format::{Design, PartitionField, Transform, Type, encode_manifest_list};
 use crate::maintenance::{Retention, plan_expiry};
 use crate::table::TableOptions;
 
@@ -226,4 +226,39 @@ fn a_removed_tag_frees_its_files_in_a_table_that_is_idle_since_a_restart() {
     assert_eq!(restart(), 2);
     lake.edit_metadata(|it| it["refs"] = json!({}));
     assert_eq!(restart(), 1);
+}
+
+#[test]
+fn erasure_reaches_an_earlier_data_folder() {
+    let lake = Lake::with_key(&[1]);
+    let mut writer = lake.open(erasing(&lake)).unwrap();
+    for folder in ["first", "second"] {
+        let path = writer.metadata().path(folder);
+        lake.edit_metadata(|it| it["properties"]["write.data.path"] = path.into());
+        writer.refresh().unwrap();
+        writer.insert(row(1, folder)).unwrap();
+        commit(&mut writer);
+        writer.maintain().unwrap();
+    }
+    assert_eq!(["first", "second"].map(|folder| lake.paths(folder).len()), [0, 1]);
+}
+
+#[test]
+fn erasure_leaves_no_partition_value_in_the_manifests() {
+    let field = PartitionField {
+        source_id: 2,
+        field_id: 1000,
+        name: "c2".into(),
+        transform: Transform::Identity,
+    };
+    let design = Design { partition: vec![field], ..Design::default() };
+    let lake = Lake::designed(&schema(&[Type::Long, Type::String], &[1]), &design);
+    let mut writer = lake.write((0..6).map(|id| row(id, &id.to_string())));
+    writer.delete(row(3, "")).unwrap();
+    commit(&mut writer);
+    let mut writer = lake.open(erasing(&lake)).unwrap();
+    assert!(writer.shows_removed_partitions());
+    writer.maintain().unwrap();
+    assert!(!writer.shows_removed_partitions());
+    assert_eq!((lake.rows().len(), writer.metadata().snapshots.len()), (5, 1));
 }
