@@ -4,9 +4,9 @@
 //! [`Copier`] serves the command line, and `follower` the running sink. Both use `reconcile`, which
 //! compares the two catalogs and so needs no stored progress.
 //!
-//! - `reader`, `read_postgres`, `read_mysql` and `dump` read definitions into `model`. `foreign` and
-//!   `foreign_defaults` convert those that an Oracle or SQL Server connector has read, and `counters`
-//!   writes the SQL for a cut-over from them.
+//! - `reader` and `dump` read definitions into `model`. `foreign` and `foreign_defaults` convert those
+//!   that an Oracle or SQL Server connector has read, and `counters` writes the SQL for a cut-over
+//!   from them.
 //! - `wanted`, `objects`, `links`, `defaults`, `prerequisites`, `changes` and `script` plan
 //!   statements, without I/O.
 //! - `behaviour` replaces the collations and column clauses that another engine lacks.
@@ -32,8 +32,6 @@ mod objects;
 mod obstacles;
 pub(crate) mod partitions;
 mod prerequisites;
-mod read_mysql;
-mod read_postgres;
 mod reader;
 mod reconcile;
 mod runner;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Inventory;
 use crate::error::Result;
-use crate::schema::read_postgres::decoded;
-use crate::schema::reader::Reader;
+use crate::schema::reader::{Reader, decoded};
 
 /// Lists the address of an object, and that of one that depends on it. What depends on a column also
 /// depends on its relation. A view takes the place of the rule that holds its query.

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use highwater_connector::Retry;
 
-use super::model::{Column, Object, ObjectKind, Other, Table};
-use super::reader::Reader;
-use super::text::{identifier, items, split, string_value, words};
+use super::Reader;
 use crate::error::Result;
 use crate::record::TableName;
+use crate::schema::model::{Column, Object, ObjectKind, Other, Table};
+use crate::schema::text::{identifier, items, split, string_value, words};
 use crate::sql::Dialect as _;
 use crate::types::Engine;
 

@@ -1,11 +1,14 @@
 //! Reads the definitions of tables and related objects from a PostgreSQL or MySQL catalog.
 
+mod mysql;
+mod postgres;
+
 use std::collections::BTreeSet;
 
 use highwater_database::{Cause, ReadOnlySession, TextRows};
 
+pub(super) use self::postgres::decoded;
 use super::model::{Catalog, Other, Table};
-use super::{read_mysql, read_postgres};
 use crate::error::{Result, SinkError, code, retry, stop};
 use crate::record::TableName;
 use crate::target::Target;
@@ -80,8 +83,8 @@ impl Reader<'_> {
         let names = names.iter().map(|name| catalog.full_name(name)).collect();
         catalog.tables = self.tables(&names).await?;
         match catalog.engine {
-            Engine::Postgres => catalog.prerequisites = read_postgres::prerequisites(self).await?,
-            Engine::MySql => catalog.collations = read_mysql::collations(self).await?,
+            Engine::Postgres => catalog.prerequisites = postgres::prerequisites(self).await?,
+            Engine::MySql => catalog.collations = mysql::collations(self).await?,
         }
         Ok(())
     }
@@ -91,15 +94,15 @@ impl Reader<'_> {
     pub(super) async fn tables(&mut self, names: &BTreeSet<TableName>) -> Result<Vec<Table>> {
         match self.engine() {
             _ if names.is_empty() => Ok(Vec::new()),
-            Engine::Postgres => read_postgres::tables(self, names).await,
-            Engine::MySql => read_mysql::tables(self, names).await,
+            Engine::Postgres => postgres::tables(self, names).await,
+            Engine::MySql => mysql::tables(self, names).await,
         }
     }
 
     pub(super) async fn others(&mut self) -> Result<Vec<Other>> {
         match self.engine() {
-            Engine::Postgres => read_postgres::others(self).await,
-            Engine::MySql => read_mysql::others(self).await,
+            Engine::Postgres => postgres::others(self).await,
+            Engine::MySql => mysql::others(self).await,
         }
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
-use super::model::{Other, Prerequisite, Table};
-use super::reader::Reader;
+use super::Reader;
 use crate::error::{Result, code, stop};
 use crate::record::TableName;
+use crate::schema::model::{Other, Prerequisite, Table};
 
 const IS_USER_SCHEMA: &str = "nspname !~ '^pg_' AND nspname <> 'information_schema'";
 
@@ -58,7 +58,7 @@ async fn parsed<T: DeserializeOwned>(reader: &mut Reader<'_>, query: &str) -> Re
     decoded(&reader.rows(&sql).await?.concat())
 }
 
-pub(super) fn decoded<T: DeserializeOwned>(rows: &[String]) -> Result<Vec<T>> {
+pub(in crate::schema) fn decoded<T: DeserializeOwned>(rows: &[String]) -> Result<Vec<T>> {
     let parse = |json: &String| {
         serde_json::from_str(json).map_err(|error| {
             stop(
