@@ -57,9 +57,10 @@ pub(crate) enum Level {
 #[derive(Clone, Debug)]
 pub(crate) struct SchemaCopy {
     pub(crate) level: Level,
-    /// The address and credentials of the source database. `None` if `schema.copy` is `none`, or if
-    /// the source connector reads the definitions.
+    /// The address and credentials of the source database, if the sink reads its catalog itself.
     pub(crate) source: Option<Address>,
+    /// Whether the source connector reads the definitions.
+    uses_connector: bool,
 }
 
 impl SchemaCopy {
@@ -68,10 +69,10 @@ impl SchemaCopy {
         let level = match config.text("schema.copy") {
             "tables" => Level::Tables,
             "full" => Level::Full,
-            _ => return Ok(Self { level: Level::None, source: None }),
+            _ => Level::None,
         };
         if config.text("schema.source") == "connector" {
-            return Ok(Self { level, source: None });
+            return Ok(Self { level, source: None, uses_connector: true });
         }
         let address = || {
             let text = config.given("schema.source.url").ok_or("schema.copy needs it")?;
@@ -82,7 +83,17 @@ impl SchemaCopy {
         };
         let invalid =
             |why: String| Problem::new("schema.source.url", format!("cannot be used: {why}"));
-        Ok(Self { level, source: Some(address().map_err(invalid)?) })
+        let source = match level {
+            // This level reads only the order of keys, and works without it.
+            Level::None => address().ok(),
+            _ => Some(address().map_err(invalid)?),
+        };
+        Ok(Self { level, source, uses_connector: false })
+    }
+
+    /// Returns true if the sink has a way to the source's catalog.
+    pub(crate) const fn has_catalog(&self) -> bool {
+        self.uses_connector || self.source.is_some()
     }
 }
 

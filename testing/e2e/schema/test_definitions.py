@@ -5,6 +5,7 @@
 # suite: part=definitions-8.4 only=mysql mysql=8.4 full repeat
 # suite: part=definitions-18 only=every_kind postgres=18 full repeat
 
+import itertools
 import re
 from pathlib import Path
 
@@ -174,11 +175,15 @@ class Definitions(CutoverTest):
             self.assertEqual(target.run(PLACES).split(), ["early|1", "next|21"])
 
     def test_a_key_keeps_the_order_of_its_columns_from_and_into_mysql(self) -> None:
-        for engines in (("mysql", "postgres"), ("postgres", "mysql")):
+        for engines, level in itertools.product((("mysql", "postgres"), ("postgres", "mysql")), ("none", "tables")):
             source, target = (Schema.create(engine) for engine in engines)
-            source.run("CREATE TABLE t (a int, b int, PRIMARY KEY (b, a)); INSERT INTO t VALUES (1, 2)")
-            self.addCleanup(self.paste, "Remove", self.replicate(source, target))
+            source.run("CREATE TABLE t (a int, b int, c int, PRIMARY KEY (b, a)); INSERT INTO t VALUES (1, 2, 3)")
+            self.addCleanup(self.paste, "Remove", self.replicate(source, target, f"--until-caught-up --schema {level}"))
             self.assertRegex(script(target), r"PRIMARY KEY \(`?b`?, ?`?a`?\)")
+            key = "PRIMARY KEY" if source.engine == "mysql" else "CONSTRAINT t_pkey"
+            source.run(f"ALTER TABLE t DROP {key}, ADD PRIMARY KEY (c, a)")
+            self.replicate(source, target)
+            self.assertRegex(script(target), r"PRIMARY KEY \(`?c`?, ?`?a`?\)")
 
     def test_a_key_is_created_in_its_order_at_once(self) -> None:
         source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)", "--until-caught-up")
@@ -193,6 +198,8 @@ class Definitions(CutoverTest):
         for name, key in (("plain", "id"), ("keyed", "twice, id")):
             source.run(f"""CREATE TABLE {name} (id int, twice int GENERATED ALWAYS AS (id * 2) STORED, n int,
                 PRIMARY KEY ({key})); INSERT INTO {name} (id) VALUES (1), (2)""")
+        source.run("""CREATE TABLE typed (name text COLLATE "C", size int GENERATED ALWAYS AS (length(name)) STORED,
+            id int PRIMARY KEY); INSERT INTO typed (name, id) VALUES ('a', 1)""")
         self.replicate(source, target)
         source.run("UPDATE plain SET n = 1; INSERT INTO keyed (id) VALUES (3)")
         self.assert_moves(source, target)

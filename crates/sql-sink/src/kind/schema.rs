@@ -85,8 +85,9 @@ impl Request<'_> {
     /// Adds the schema-copying settings to a sink's configuration. An existing sink gets them only
     /// if `--schema` is given. Settings from `--sink-set` are not overwritten.
     pub(super) fn configure(&self, sink: &mut Value) -> Result<(), CommandError> {
-        let level = match (self.level, conflict(self.config, sink, self.may_fold)) {
-            (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => return Ok(()),
+        let conflict = conflict(self.config, sink, self.may_fold);
+        let level = match (self.level, conflict) {
+            (Some(SchemaLevel::None), _) if sink[LEVEL].is_null() => "",
             (Some(SchemaLevel::None), _) => "none",
             (Some(_), Some(key)) => {
                 let what = format!("--schema cannot be combined with this value of {key}");
@@ -104,7 +105,9 @@ impl Request<'_> {
         if sink[LEVEL] == "full" && self.may_bypass_links && sink["foreign.key.checks"].is_null() {
             sink["foreign.key.checks"] = "false".into();
         }
-        if !is_copied(sink) || !sink[SOURCE_URL].is_null() {
+        // Every level takes the order of a key's columns from the catalog.
+        let reads_catalog = is_copied(sink) || self.is_sink_new && conflict.is_none();
+        if !reads_catalog || !sink[SOURCE_URL].is_null() {
             return Ok(());
         }
         let Some(source) = self.source else {

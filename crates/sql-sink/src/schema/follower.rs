@@ -22,6 +22,7 @@ use crate::error::{Result, SinkError, code, retry, stop};
 use crate::evolve::Mapping;
 use crate::record::{SOURCE_PARTITION, Shape, TableName, source_table};
 use crate::settings::Settings;
+use crate::sql::{NewColumn, NewTable};
 use crate::target::Target;
 use crate::types::Engine;
 
@@ -226,24 +227,40 @@ impl Follower {
         needs_loosening(settings, &mut session, &source, &mut managed, scope).await
     }
 
-    /// Returns `shape` with its key in the order of the source's catalog, which records do not show.
-    async fn with_key_order(&mut self, settings: &Settings, shape: &Shape) -> Option<Arc<Shape>> {
-        let name = source_table(&shape.source.as_ref()?.1);
-        if shape.key.len() < 2 || settings.schema_copy.level == Level::None {
-            return None;
+    /// Sorts the columns of a new `key` of the table of `shape` as the source's catalog does. Records
+    /// do not show that order.
+    pub(crate) async fn order_key(
+        &mut self,
+        settings: &Settings,
+        shape: &Shape,
+        key: &mut [String],
+    ) {
+        let Some((_, name)) = &shape.source else { return };
+        if key.len() < 2 || !settings.schema_copy.has_catalog() {
+            return;
         }
-        // Without the catalog, a later check corrects the order.
-        if !self.keys.contains_key(&name) && self.failures == 0 && self.may_log_in(settings).await {
-            let read =
-                read_source(settings, self.trail.as_ref(), std::slice::from_ref(&name)).await;
-            let catalog = read.inspect_err(|error| self.note_failure(settings, error)).ok()?;
-            self.keys = catalog.tables.into_iter().map(|table| (table.name, table.key)).collect();
+        let name = source_table(name);
+        // After a failure, each further table would wait for the same timeout.
+        let is_due = self.failures == 0 || self.due <= Instant::now();
+        if !self.keys.contains_key(&name) && is_due && self.may_log_in(settings).await {
+            match read_source(settings, self.trail.as_ref(), std::slice::from_ref(&name)).await {
+                Ok(read) => {
+                    self.keys = read.tables.into_iter().map(|it| (it.name, it.key)).collect()
+                }
+                Err(error) => self.note_failure(settings, &error),
+            }
         }
-        let key = self.keys.remove(&name)?;
-        let place = |at: &usize| key.iter().position(|own| *own == shape.columns[*at].name);
-        let is_same =
-            key.len() == shape.key.len() && shape.key.iter().all(|at| place(at).is_some());
-        is_same.then(|| shape.modified(|ordered| ordered.key.sort_by_key(place)))
+        match self.keys.remove(&name) {
+            Some(own) if own.len() == key.len() && key.iter().all(|it| own.contains(it)) => {
+                key.clone_from_slice(&own);
+            }
+            // At the other levels, a later check corrects the order.
+            None if settings.schema_copy.level == Level::None => tracing::warn!(
+                connector = settings.connector,
+                "the key of {name} was not read from the source, so its copy has the order of the columns"
+            ),
+            _ => {}
+        }
     }
 
     /// Returns the statement that creates the table of `shape`, with the key and, in a full copy, the
@@ -255,9 +272,9 @@ impl Follower {
         shape: &Shape,
         token: Option<&str>,
     ) -> Result<String> {
-        let ordered = self.with_key_order(settings, shape).await;
-        let shape = ordered.as_deref().unwrap_or(shape);
-        let plain = crate::sql::creation(settings.engine(), target.collation(), shape, token);
+        let mut table = crate::sql::creation(settings.engine(), target.collation(), shape, token);
+        self.order_key(settings, shape, &mut table.key).await;
+        let plain = table.statement(settings.engine());
         let name = &shape.table;
         // Only the catalog shows that a record under a table's own name is of a partitioned one.
         let is_mirror = settings.schema_copy.level == Level::Full
@@ -276,7 +293,8 @@ impl Follower {
         let Some(source) = source else { return Ok(plain) };
         let partitions = source.partitions.iter().map(|own| own.name.clone()).collect();
         let mut created = Created { partitions, ..Created::default() };
-        let mut statements = vec![with_generated(&plain, shape, source, &mut created), plain];
+        add_generated(&mut table, source, &mut created);
+        let mut statements = vec![table.statement(Engine::Postgres), plain];
         statements.dedup();
         if !source.partitioning.is_empty() {
             statements.iter_mut().for_each(|sql| *sql = partitions::partitioned(sql, source));
@@ -313,6 +331,10 @@ impl Follower {
             if self.failures < WARNING_FAILURES {
                 return;
             }
+        }
+        // Nothing follows the source at this level, and no check would clear the warning.
+        if settings.schema_copy.level == Level::None {
+            return;
         }
         let remedy = if settings.schema_copy.source.is_none() {
             format!("fix the cause, and run highwater connector restart {connector}")
@@ -376,33 +398,36 @@ impl Follower {
 
 /// Puts the generated columns, which records lack, at their places in the sink's `CREATE TABLE`.
 /// PostgreSQL could only append them later.
-fn with_generated(creation: &str, shape: &Shape, source: &Table, created: &mut Created) -> String {
-    let engine = Engine::Postgres;
-    let is_delivered = |column: &Column| shape.columns.iter().any(|own| own.name == column.name);
-    let mut sql = creation.to_owned();
+fn add_generated(table: &mut NewTable, source: &Table, created: &mut Created) {
+    let place = |table: &NewTable, column: &Column| {
+        table.columns.iter().position(|own| own.name == column.name)
+    };
+    let bare = |column: &Column| {
+        let mut bare = Column { is_nullable: true, ..column.clone() };
+        bare.default.clear();
+        bare.identity.clear();
+        NewColumn { definition: bare.definition(Engine::Postgres), name: bare.name }
+    };
     for (at, column) in source.columns.iter().enumerate() {
-        // Such a column gets its final type later, which an expression on it would prevent.
-        let is_retyped = |own: &Column| {
-            (own.is_custom || !own.collation.is_empty()) && mentions(&column.generated, &own.name)
-        };
-        if column.generated.is_empty()
-            || is_delivered(column)
-            || source.columns.iter().any(is_retyped)
-        {
+        if column.generated.is_empty() || place(table, column).is_some() {
             continue;
         }
-        let Some(next) = source.columns[at..].iter().find(|own| is_delivered(own)) else { break };
-        // The key's list has no space after a name, but a name with quotes can contain the same text.
-        let start = format!("{} ", engine.quoted(&next.name));
-        let is_clear =
-            creation.matches(&start).count() == 1 + usize::from(shape.table.table == next.name);
-        let Some(place) = sql.rfind(&start).filter(|_| is_clear) else { continue };
-        let definition = Column { is_nullable: true, ..column.clone() }.definition(engine);
-        sql.insert_str(place, &format!("{definition}, "));
+        let Some(next) = source.columns[at..].iter().find_map(|own| place(table, own)) else {
+            break;
+        };
+        table.columns.insert(next, bare(column));
+        // An input needs its final type now, because the expression prevents a change.
+        for input in source.columns.iter().filter(|own| own.is_custom || !own.collation.is_empty())
+        {
+            if let Some(at) =
+                place(table, input).filter(|_| mentions(&column.generated, &input.name))
+            {
+                table.columns[at] = bare(input);
+            }
+        }
         let expression = column.generated.clone();
         created.record(&Effect::Generated { column: column.name.clone(), expression });
     }
-    sql
 }
 
 async fn read_source(

@@ -10,7 +10,7 @@ use super::text::moved_definition;
 use super::wanted::Translator;
 use crate::record::TableName;
 use crate::settings::WriteMode;
-use crate::sql::{Dialect as _, MARKER};
+use crate::sql::{NewColumn, NewTable};
 use crate::types::Engine;
 
 /// The statements of a new pipeline, in the order in which they run.
@@ -268,17 +268,15 @@ fn creation(
         }
         _ => column.definition(engine),
     };
-    let mut parts: Vec<_> = table.columns.iter().map(definition).collect();
-    let key: Vec<_> = table.key.iter().map(|name| engine.quoted(name)).collect();
-    parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", key.join(", "))));
-    let options = match engine {
-        Engine::Postgres => String::new(),
-        Engine::MySql if is_verbatim => format!(" ENGINE=InnoDB {}", source.options),
-        Engine::MySql => format!(" ENGINE=InnoDB COMMENT='{MARKER}{}'", Generation::mint()),
+    let column = |own: &Column| NewColumn { name: own.name.clone(), definition: definition(own) };
+    let new = NewTable {
+        name: table.name.clone(),
+        columns: table.columns.iter().map(column).collect(),
+        key: table.key.clone(),
+        options: match is_verbatim {
+            true => source.options.clone(),
+            false => NewTable::marker(&Generation::mint().to_string()),
+        },
     };
-    format!(
-        "CREATE TABLE {} (\n    {}\n){options}",
-        engine.qualified(&table.name),
-        parts.join(",\n    ")
-    )
+    new.script(engine)
 }

@@ -16,6 +16,7 @@ mod mysql;
 mod mysql_json;
 mod mysql_keyless;
 mod net;
+mod new_table;
 mod postgres;
 mod snapshot;
 mod spelling;
@@ -29,6 +30,7 @@ pub(crate) use copy::CopyIn;
 pub(crate) use keyless::{merge_runs, net_steps};
 pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};
+pub(crate) use new_table::{NewColumn, NewTable};
 pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
 pub(crate) use spelling::Spelling;
 pub(crate) use table::{

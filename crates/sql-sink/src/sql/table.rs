@@ -7,7 +7,7 @@ use highwater_connector::remedy::Action;
 use highwater_connector::text::row_data;
 use serde::{Deserialize, Serialize};
 
-use super::{Reordering, ValueList, join, literal};
+use super::{NewColumn, NewTable, Reordering, ValueList, join, literal};
 use crate::error::{Cause, Result, SinkError, bad_record, code, stop};
 use crate::record::{Cell, Row, Shape, TableName};
 use crate::settings::{Evolution, Settings};
@@ -426,25 +426,25 @@ pub(crate) fn addition(
     format!("ALTER TABLE {} ADD COLUMN {definition}", engine.qualified(&table.name))
 }
 
-/// Returns the `CREATE TABLE` statement for a shape. `collation` is the clause for text columns. In
+/// Returns the definition of a new table for a shape. `collation` is the clause for text columns. In
 /// MySQL, `token` goes into the table comment that identifies the table.
 pub(crate) fn creation(
     engine: Engine,
     collation: &str,
     shape: &Shape,
     token: Option<&str>,
-) -> String {
+) -> NewTable {
     let is_typed = |at: &usize| shape.columns[*at].column_type.kind != SqlType::Unknown;
-    let typed = (0..shape.columns.len()).filter(is_typed);
-    let mut parts = join(typed, ", ", |at| definition(engine, collation, shape, at, true));
-    if !shape.key.is_empty() {
-        let key = join(&shape.key, ", ", |at| engine.quoted(&shape.columns[*at].name));
-        parts += &format!(", PRIMARY KEY ({key})");
+    let column = |at: usize| NewColumn {
+        name: shape.columns[at].name.clone(),
+        definition: definition(engine, collation, shape, at, true),
+    };
+    NewTable {
+        name: shape.table.clone(),
+        columns: (0..shape.columns.len()).filter(is_typed).map(column).collect(),
+        key: shape.key.iter().map(|at| shape.columns[*at].name.clone()).collect(),
+        options: token.map(NewTable::marker).unwrap_or_default(),
     }
-    let comment = token.map(|token| format!(" COMMENT='{MARKER}{token}'")).unwrap_or_default();
-    let options =
-        if engine == Engine::MySql { format!(" ENGINE=InnoDB{comment}") } else { String::new() };
-    format!("CREATE TABLE IF NOT EXISTS {} ({parts}){options}", engine.qualified(&shape.table))
 }
 
 /// Returns the `ALTER TABLE` statement that adds and widens columns, or `None` if no change is

@@ -245,7 +245,7 @@ impl Applier {
             {
                 return Ok(Placement::Due);
             }
-            let Some(step) = step else {
+            let Some(mut step) = step else {
                 if !identity.defaults.is_empty() {
                     self.finish_defaults(&planner, &mut mapping, &filled).await?;
                 }
@@ -254,6 +254,9 @@ impl Applier {
                 }
                 return Ok(mapped(subject, mapping, is_passive));
             };
+            if let Step::AddKey { names } = &mut step {
+                self.follower.order_key(&settings, shape, names).await;
+            }
             self.store(&mapping).await?;
             if !self.add_with_default(&planner, &step, &mapping, &mut filled).await? {
                 self.run_step(&planner, &step, &mut mapping).await?;

@@ -228,7 +228,7 @@ impl Applier {
             None if !settings.creates_tables => {
                 let (allow, ddl) = (
                     remedy::Action::set("schema.evolution", "basic"),
-                    creation(engine, collation, shape, None),
+                    creation(engine, collation, shape, None).statement(engine),
                 );
                 let remedy = format!("let the sink create it: {allow}; or run {ddl}");
                 return Err(stop(code::TABLE, format!("table {name} does not exist"), remedy));

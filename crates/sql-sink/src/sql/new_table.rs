@@ -1,0 +1,55 @@
+//! Writes the `CREATE TABLE` statement of a copy, whether records or a catalog describe its columns.
+
+use super::{Dialect as _, MARKER, join};
+use crate::record::TableName;
+use crate::types::Engine;
+
+/// The definition of a table that the target lacks.
+#[derive(Clone)]
+pub(crate) struct NewTable {
+    pub(crate) name: TableName,
+    pub(crate) columns: Vec<NewColumn>,
+    /// The names of the primary key's columns, in the order of its index.
+    pub(crate) key: Vec<String>,
+    /// MySQL's table options. PostgreSQL ignores them.
+    pub(crate) options: String,
+}
+
+#[derive(Clone)]
+pub(crate) struct NewColumn {
+    pub(crate) name: String,
+    /// The column's SQL, which starts with its quoted name.
+    pub(crate) definition: String,
+}
+
+impl NewTable {
+    /// Returns the option by which the sink recognizes a MySQL table after a rename.
+    pub(crate) fn marker(token: &str) -> String {
+        format!("COMMENT='{MARKER}{token}'")
+    }
+
+    /// Returns the statement for a task, which may race with another task.
+    pub(crate) fn statement(&self, engine: Engine) -> String {
+        let (name, parts) = (engine.qualified(&self.name), self.parts(engine).join(", "));
+        format!("CREATE TABLE IF NOT EXISTS {name} ({parts}){}", self.ending(engine))
+    }
+
+    /// Returns the statement for a script, with one column on each line.
+    pub(crate) fn script(&self, engine: Engine) -> String {
+        let (name, parts) = (engine.qualified(&self.name), self.parts(engine).join(",\n    "));
+        format!("CREATE TABLE {name} (\n    {parts}\n){}", self.ending(engine))
+    }
+
+    fn parts(&self, engine: Engine) -> Vec<String> {
+        let key = join(&self.key, ", ", |name| engine.quoted(name));
+        let key = (!key.is_empty()).then(|| format!("PRIMARY KEY ({key})"));
+        self.columns.iter().map(|column| column.definition.clone()).chain(key).collect()
+    }
+
+    fn ending(&self, engine: Engine) -> String {
+        match engine {
+            Engine::Postgres => String::new(),
+            Engine::MySql => format!(" ENGINE=InnoDB {}", self.options).trim_end().to_owned(),
+        }
+    }
+}
