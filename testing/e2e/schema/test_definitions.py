@@ -275,6 +275,26 @@ class Definitions(CutoverTest):
             self.assertEqual(target.run(PLACES).split(), ["early|1", "next|21", "next|22"])
             self.assertEqual(self.listed(source, target), set())
 
+    def test_somebody_elses_table_does_not_become_a_partition(self) -> None:
+        for flags, prepared in ((FULL, ""), ("--until-caught-up", VISITS)):
+            source, target = self.begin(VISITS + "INSERT INTO visit VALUES (1)", flags, prepared=prepared)
+            target.run("CREATE TABLE next (LIKE visit INCLUDING ALL)")
+            source.run("CREATE TABLE next PARTITION OF visit FOR VALUES FROM (20) TO (30)")
+            source.run("INSERT INTO visit VALUES (21)")
+            self.assertIn('"next" already exists', self.replicate(source, target))
+            self.assertEqual(target.run("SELECT id FROM next; SELECT max(id) FROM visit"), "21")
+            target.run("DROP TABLE next")
+            self.replicate(source, target)
+            self.assertEqual(target.run(PLACES), source.run(PLACES))
+
+    def test_a_type_that_the_operator_has_replaced_keeps_its_labels(self) -> None:
+        sql = "CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE t (id int PRIMARY KEY, mood mood)"
+        source, target = self.begin(sql, "--until-caught-up")
+        target.run("""BEGIN; ALTER TYPE mood RENAME TO old; CREATE TYPE mood AS ENUM ('ok', 'mine');
+            ALTER TABLE t ALTER mood TYPE mood USING mood::text::mood; DROP TYPE old; COMMIT""")
+        self.assertIn("did not create the type", self.replicate(source, target))
+        self.assertEqual(target.run("SELECT enum_range(NULL::mood)"), "{ok,mine}")
+
     def test_a_renamed_label_leaves_the_rows_and_the_type(self) -> None:
         source, target = self.begin(MOODS, "--until-caught-up")
         source.run("ALTER TYPE mood RENAME VALUE 'sad' TO 'low'")

@@ -24,6 +24,7 @@ pub(super) async fn remove_surplus(
     needed: &[&Prerequisite],
     tables: &[&Table],
 ) -> Result<()> {
+    settle_claims(runner, target).await?;
     for actual in target.prerequisites.iter().filter(|own| !own.labels.is_empty()) {
         let is_wanted = |own: &&&Prerequisite| own.is_same(actual) && !own.labels.is_empty();
         let Some(wanted) = needed.iter().find(is_wanted) else { continue };
@@ -40,13 +41,45 @@ pub(super) async fn remove_surplus(
         } else {
             runner.store().claim(vec![format!("type {name}")]).await?;
             let sql = replacement(actual, wanted, tables);
-            let Some(error) = runner.attempt(&sql, None).await? else { continue };
+            let error = runner.attempt(&sql, None).await?;
+            settle_claims(runner, target).await?;
+            let Some(error) = error else { continue };
             error.what.clone()
         };
         let what = format!("the removal of {}, which the source no longer has", surplus.join(", "));
         runner.rejected.push(Change::new("type", &name, what).omitted(Reason::Rejected(cause)));
     }
     Ok(())
+}
+
+/// Records the claimed enum types by their OIDs. A claim has only a name, so it would also cover a
+/// type that the operator puts in the place of Highwater's.
+async fn settle_claims(runner: &mut Runner<'_>, target: &Catalog) -> Result<()> {
+    let enums: Vec<_> = target.prerequisites.iter().filter(|own| !own.labels.is_empty()).collect();
+    if enums.is_empty() {
+        return Ok(());
+    }
+    let stored = runner.store().ledger().await?;
+    let mut ledger = stored.clone();
+    for own in enums {
+        let name = own.references.concat();
+        let keys = [&name, &in_schema_of(own, &own.name)].map(|name| format!("type {name}"));
+        if keys.iter().any(|key| ledger.claims.contains(key)) {
+            ledger.claims.retain(|key| !keys.contains(key));
+            for id in runner.target.query(&id_query(&name)).await?.concat() {
+                ledger.add_id(id);
+            }
+        }
+    }
+    if ledger == stored { Ok(()) } else { runner.store().set_ledger(&ledger).await }
+}
+
+/// Returns the query for a type's id in the ledger.
+fn id_query(name: &str) -> String {
+    format!(
+        "SELECT concat('type ', tableoid, ':', oid, ' ', {0}) FROM pg_type t WHERE oid = to_regtype({0})",
+        literal(name)
+    )
 }
 
 fn in_schema_of(own: &Prerequisite, name: &str) -> String {
@@ -63,19 +96,15 @@ async fn is_replaceable(
     let name = own.references.concat();
     let oid = |table: &&Table| format!("to_regclass({})", literal(&ENGINE.qualified(&table.name)));
     let sql = format!(
-        "SELECT concat(tableoid, ':', oid) FROM pg_type t WHERE oid = to_regtype({}) AND NOT EXISTS (
+        "{} AND NOT EXISTS (
              SELECT FROM pg_depend WHERE refclassid = t.tableoid AND refobjid IN (t.oid, typarray) AND deptype = 'n'
              AND classid <> 'pg_attrdef'::regclass
              AND coalesce(pg_partition_root(objid)::oid, objid) <> ALL (ARRAY[{}]::oid[]))",
-        literal(&name),
+        id_query(&name),
         tables.iter().map(oid).collect::<Vec<_>>().join(", ")
     );
-    let Some(address) = runner.target.query(&sql).await?.concat().pop() else { return Ok(false) };
-    let ledger = runner.store().ledger().await?;
-    let is_claimed = |name: &str| ledger.claims.contains(&format!("type {name}"));
-    Ok(ledger.has_id(&format!("type {address} {name}"))
-        || is_claimed(&name)
-        || is_claimed(&in_schema_of(own, &own.name)))
+    let Some(id) = runner.target.query(&sql).await?.concat().pop() else { return Ok(false) };
+    Ok(runner.store().ledger().await?.has_id(&id))
 }
 
 fn columns_of<'a>(table: &'a Table, type_name: &str) -> impl Iterator<Item = &'a Column> {

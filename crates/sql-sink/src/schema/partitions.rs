@@ -147,9 +147,12 @@ impl<'a> Layout<'a> {
     }
 
     /// Finds the tables that have the names of missing partitions, and that the sink has given up.
+    /// Somebody else's table would be filled, and later dropped with the source's partition.
     async fn find_emptied(&mut self, runner: &mut Runner<'_>) -> Result<()> {
         for &new in &self.missing {
             if is_separate(runner, new).await?
+                && (runner.store().is_emptied(&oid(&new.table)).await?
+                    || runner.store().created(&new.table).await?.is_some())
                 && !runner.target.remembers(&new.table).await?
                 && runner
                     .target

@@ -13,11 +13,14 @@ use super::definitions::Ledger;
 use crate::error::Result;
 use crate::evolve::Mapping;
 use crate::record::{TableName, source_table};
-use crate::sql::{created_row, literal};
+use crate::sql::{Marker, created_row, literal};
 use crate::target::Target;
 
 /// The start of the names of the ledger's rows. No table's name starts with a dot.
 const LEDGER: &str = "+.";
+
+/// The start of the name of the row that marks an emptied PostgreSQL copy. Its OID follows.
+const EMPTIED: &str = "=emptied.";
 
 /// The maximum size of one part of the ledger. MySQL's `text` type holds 65,535 bytes.
 const PART_BYTES: usize = 60_000;
@@ -164,6 +167,16 @@ impl Store<'_> {
         let Some(created) = self.created(root).await? else { return Ok(()) };
         let (source, target) = (table.clone(), table.clone());
         self.set_created(table, &Created { source, target, ..created }).await
+    }
+
+    /// Records that the sink has emptied a PostgreSQL copy, and no longer writes it.
+    pub(crate) async fn set_emptied(&mut self, copy: &Marker) -> Result<()> {
+        self.target.store_row(&literal(&format!("{EMPTIED}{}", copy.table)), "{}").await
+    }
+
+    /// Returns true if the table whose OID the SQL expression `oid` yields is an emptied copy.
+    pub(super) async fn is_emptied(&mut self, oid: &str) -> Result<bool> {
+        Ok(!self.rows(&format!("= concat('{EMPTIED}', {oid}::oid)")).await?.is_empty())
     }
 
     /// Lists the partitioned PostgreSQL tables that the sink writes under their source's names, and

@@ -13,9 +13,11 @@ use super::evolution::{Mode, Subject};
 use crate::error::{Result, SinkError, code, stop};
 use crate::evolve::{Mapping, Planner, set_aside};
 use crate::record::{Action, Shape, TableName};
+use crate::schema::Store;
 use crate::sql::Dialect as _;
 use crate::sql::Table;
 use crate::target::CopyEvent;
+use crate::types::Engine;
 
 /// The maximum number of target tables that one call of [`Applier::check_copies`] checks.
 const CHECKED_AT_ONCE: usize = 100;
@@ -413,6 +415,11 @@ impl Applier {
             if is_kept {
                 tracing::warn!(table = %table.name, "the source table is gone; its copy is emptied and kept");
                 self.empty(&shape, table).await?;
+                if engine == Engine::Postgres {
+                    let mut store =
+                        Store { target: &mut self.target, connector: &self.settings.connector };
+                    store.set_emptied(&table.marker).await?;
+                }
             }
         }
         if !is_kept || removes {
