@@ -69,6 +69,31 @@ class Long(CutoverTest):
         self.replicate(source, target)
         self.assertEqual(target.run(ORDERS), source.run(ORDERS))
 
+    def test_a_partition_that_loses_its_full_identity_is_withdrawn(self) -> None:
+        via_root = "--set publish.via.partition.root=true"
+        for flags in ("", via_root, f"{via_root} --set consumers.follow.ids=false"):
+            with self.subTest(flags):
+                self.lose_full_identity(flags)
+
+    def lose_full_identity(self, flags: str) -> None:
+        source, target = Schema.create("postgres"), Schema.create("postgres")
+        partition = """BEGIN; CREATE TABLE p{0} PARTITION OF orders FOR VALUES IN ({0});
+            ALTER TABLE p{0} REPLICA IDENTITY FULL; INSERT INTO orders VALUES ({0}, 0); COMMIT;"""
+        source.run(f"""CREATE TABLE orders (id int, n int) PARTITION BY LIST (id);
+            ALTER TABLE orders REPLICA IDENTITY FULL; {"".join(map(partition.format, "123"))}""")
+        self.addCleanup(self.paste, "Remove", self.replicate(source, target, f"--until-caught-up {flags}"))
+        source.run("ALTER TABLE p1 REPLICA IDENTITY DEFAULT")
+        # The first check publishes the other partitions by name.
+        self.server.rest("POST", f"/highwater/v1/connectors/{source.name}/barrier", {})
+        self.assertIn("replica identity", self.command("cutover", source, target, "", 1))
+        source.run(f"UPDATE orders SET n = 7; DROP TABLE p3; {partition.format(4)}")
+        self.shell(f"highwater connector restart {source.name}")
+        self.assertIn("replica identity", self.command("cutover", source, target, "", 1))
+        self.assertEqual(target.run("SELECT n FROM orders WHERE id = 1"), "0")
+        source.run("ALTER TABLE p1 REPLICA IDENTITY FULL")
+        self.replicate(source, target)
+        self.assertEqual(target.run(ORDERS).split(), ["1|7", "2|7", "4|0"])
+
     def test_a_moved_database_can_move_again(self) -> None:
         for engine in ("postgres", "mysql"):
             first, second = self.pair(engine, engine)

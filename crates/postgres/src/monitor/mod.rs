@@ -221,7 +221,7 @@ async fn check(
         shared.lock().trouble = Some(trouble);
         return Ok(());
     }
-    let found = survey::withdraw(settings, &catalog, found).await?;
+    let found = survey::withdraw(settings, &catalog, found, &files).await?;
     let (mut inventory, point) = survey::widen(settings, &catalog, found, &files).await?;
     if let Err(trouble) = preflight::lineage::check(settings, &inventory) {
         shared.lock().trouble = Some(trouble);

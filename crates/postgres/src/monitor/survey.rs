@@ -66,8 +66,9 @@ pub(crate) async fn withdraw(
     settings: &Settings,
     catalog: &Catalog,
     found: (Inventory, QueryPoint),
+    files: &Files,
 ) -> Result<(Inventory, QueryPoint), ConnectorError> {
-    let due = withdrawal::due(settings, &found.0);
+    let due = withdrawal::due(settings, &found.0, &files.identified);
     if due.is_empty() {
         return Ok(found);
     }
@@ -101,7 +102,7 @@ pub(crate) async fn widen(
     files: &Files,
 ) -> Result<(Inventory, QueryPoint), ConnectorError> {
     files.recall(&mut inventory, settings);
-    let siblings = withdrawal::siblings(settings, &inventory, &files.keyed);
+    let siblings = withdrawal::siblings(settings, &inventory, &files.identified);
     let mut oids = match plan::plan(settings, &inventory, false) {
         Ok(Plan::Add(oids)) => oids,
         _ => Vec::new(),

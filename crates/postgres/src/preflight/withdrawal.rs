@@ -3,7 +3,9 @@
 //!
 //! A partition cannot leave a published parent. So one check publishes the other partitions by name,
 //! and the next one removes the parent. Both then see that the others were published throughout.
+//! With `publish_via_partition_root`, that would rename their records, so the whole table leaves.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::identity::{Defect, defect};
@@ -20,25 +22,59 @@ pub(crate) fn applies(settings: &Settings, inventory: &Inventory, table: &Table)
         && defect(inventory, table) == Some(Defect::Missing)
 }
 
-/// Returns the publication's members to remove.
-pub(crate) fn due<'a>(settings: &Settings, inventory: &'a Inventory) -> Vec<&'a Table> {
-    let tables = inventory.tables.values().filter(|table| applies(settings, inventory, table));
-    let parents = parents(settings, inventory, |_| true)
-        .into_iter()
-        .filter(|parent| sound_partitions(inventory, parent).all(|it| is_member(inventory, it)));
-    tables.chain(parents).filter(|table| is_member(inventory, table)).collect()
+/// Returns the publication's members to remove, in order. `identified` has the OIDs of the tables that
+/// have had a replica identity.
+pub(crate) fn due<'a>(
+    settings: &Settings,
+    inventory: &'a Inventory,
+    identified: &HashSet<u32>,
+) -> Vec<&'a Table> {
+    let others: HashSet<u32> = if is_via_root(inventory) {
+        let roots = leaving(settings, inventory, identified);
+        let is_root = |table: &Table| roots.iter().any(|root| root.oid == table.oid);
+        let trees = inventory.tables.values().filter(|it| inventory.lineage(it).any(is_root));
+        trees.map(|table| table.oid).collect()
+    } else {
+        let is_replaced = |parent: &&Table| {
+            sound_partitions(inventory, parent).all(|it| is_member(inventory, it))
+        };
+        parents(settings, inventory, |_| true)
+            .into_iter()
+            .filter(is_replaced)
+            .map(|it| it.oid)
+            .collect()
+    };
+    let mut due: Vec<_> = inventory.tables.values().filter(|it| is_member(inventory, it)).collect();
+    due.retain(|table| others.contains(&table.oid) || applies(settings, inventory, table));
+    // A member that outlasts its root would be published under its own name.
+    due.sort_by_key(|table| Reverse(inventory.lineage(table).count()));
+    due
+}
+
+/// Returns the publication's partitioned members of which a partition has lost its identity.
+fn leaving<'a>(
+    settings: &Settings,
+    inventory: &'a Inventory,
+    identified: &HashSet<u32>,
+) -> Vec<&'a Table> {
+    // A partition that never had one may receive only inserts, which must not stop.
+    let mut leaving =
+        parents(settings, inventory, |table| !table.is_captured || identified.contains(&table.oid));
+    leaving.retain(|parent| is_member(inventory, parent));
+    leaving
 }
 
 /// Returns the OIDs of the partitions to publish by name, because their parent is about to leave or
-/// has left. `keyed` has the OIDs of the tables that have had a key.
+/// has left.
 pub(crate) fn siblings(
     settings: &Settings,
     inventory: &Inventory,
-    keyed: &HashSet<u32>,
+    identified: &HashSet<u32>,
 ) -> Vec<u32> {
-    // A partition that never had a key may receive only inserts, which must not stop.
-    let mut leaving = parents(settings, inventory, |table| keyed.contains(&table.oid));
-    leaving.retain(|parent| is_member(inventory, parent));
+    if is_via_root(inventory) {
+        return Vec::new();
+    }
+    let mut leaving = leaving(settings, inventory, identified);
     let has_left = |parent: &&Table| {
         parent.published.is_none()
             && sound_partitions(inventory, parent).any(|it| is_member(inventory, it))
@@ -53,20 +89,20 @@ pub(crate) fn siblings(
     Vec::from_iter(missing.map(|table| table.oid).collect::<BTreeSet<_>>())
 }
 
+fn is_via_root(inventory: &Inventory) -> bool {
+    inventory.publication.as_ref().is_some_and(|it| it.via_root)
+}
+
 fn is_member(inventory: &Inventory, table: &Table) -> bool {
     inventory.publication.as_ref().is_some_and(|it| it.members.contains_key(&table.oid))
 }
 
 /// Returns the partitioned tables above the partitions that lack an identity and that `counts` selects.
-fn parents<'a>(
+pub(crate) fn parents<'a>(
     settings: &Settings,
     inventory: &'a Inventory,
     counts: impl Fn(&Table) -> bool,
 ) -> Vec<&'a Table> {
-    // Consumers would take the end of a root's name for a drop, and empty their copies.
-    if inventory.publication.as_ref().is_none_or(|it| it.via_root) {
-        return Vec::new();
-    }
     let tables =
         inventory.tables.values().filter(|it| applies(settings, inventory, it) && counts(it));
     let parents = tables.flat_map(|table| inventory.lineage(table).skip(1));

@@ -62,8 +62,8 @@ pub(crate) struct Survey {
 pub(crate) struct Files {
     pub(crate) horizon: Horizon,
     pub(crate) by_table: HashMap<u32, KnownFile>,
-    /// The OIDs of the tables that had a key.
-    pub(crate) keyed: HashSet<u32>,
+    /// The OIDs of the tables that have had a replica identity.
+    pub(crate) identified: HashSet<u32>,
     pub(crate) families: Families,
 }
 
@@ -120,6 +120,8 @@ pub(super) struct Comparer<'a> {
     pub(super) named: HashMap<&'a TableName, &'a Table>,
     /// The captured tables that the connector cannot publish.
     blocked: HashSet<u32>,
+    /// See [`Tracker::withdrawn_roots`].
+    withdrawn_roots: HashMap<u32, &'a TableName>,
     /// The names of the tables that were already in the stored state.
     known: HashSet<&'a TableName>,
     pub(super) result: Comparison,
@@ -135,13 +137,27 @@ impl Tracker {
         Files {
             horizon: self.horizon.unwrap_or_default(),
             by_table,
-            keyed: self
+            identified: self
                 .tables()
-                .filter(|(_, it)| !it.key.is_empty() || it.has_lost_key)
+                .filter(|(_, it)| !it.key.is_empty() || it.had_identity)
                 .map(|(oid, _)| oid)
                 .collect(),
             families: self.families.clone(),
         }
+    }
+
+    /// Returns the partitioned tables that were published as one table, and have left the publication
+    /// because of a partition. Each OID has the name that consumers know.
+    fn withdrawn_roots(&self, inventory: &Inventory) -> HashMap<u32, &TableName> {
+        let parents = withdrawal::parents(&self.settings, inventory, |_| true);
+        let absent = inventory.captured().filter(|it| it.partitioned && it.published.is_none());
+        let withdrawn = absent.filter_map(|table| {
+            let old = self.checked(table.oid).filter(|old| old.is_output())?;
+            // A lock can delay the table's return after the partition has its identity again.
+            let is_out = old.paths.is_empty() || parents.iter().any(|it| it.oid == table.oid);
+            is_out.then_some((table.oid, &old.name))
+        });
+        withdrawn.collect()
     }
 
     /// Compares the stored table state with the result of a catalog check, and returns the
@@ -158,6 +174,7 @@ impl Tracker {
             survey,
             named: inventory.captured().map(|table| (&table.name, table)).collect(),
             blocked: unpublished::blocked(&self.settings, inventory),
+            withdrawn_roots: self.withdrawn_roots(inventory),
             known: self
                 .tables
                 .values()
@@ -240,15 +257,24 @@ impl Comparer<'_> {
                 && old.output.is_some()
                 && (&old.name, &old.ancestors) == (&new.name, &new.ancestors)
         };
-        let is_withdrawn = table.published.is_none()
-            && table.is_logged
-            && withdrawal::applies(&self.tracker.settings, inventory, table);
-        if let Some(old) = old.filter(|old| is_withdrawn && old.is_output()) {
+        let is_withdrawn = |old: &&TableState| {
+            let root = old.published_as.unwrap_or(table.oid);
+            let has_left_with_root = self.withdrawn_roots.contains_key(&root)
+                && inventory.lineage(table).any(|it| it.oid == root);
+            let has_left_alone = old.is_output()
+                && table.is_logged
+                && withdrawal::applies(&self.tracker.settings, inventory, table);
+            table.published.is_none() && (has_left_with_root || has_left_alone)
+        };
+        if let Some(old) = old.filter(is_withdrawn) {
             // Consumers hear of a rename when the table is published again.
             new.name.clone_from(&old.name);
             new.ancestors.clone_from(&old.ancestors);
             new.output.clone_from(&old.output);
-            self.withdrawn(table, old);
+            new.published_as = old.published_as;
+            if old.is_output() {
+                self.withdrawn(table, old);
+            }
         } else if let Some(old) = old.filter(is_paused).filter(|_| !table.partitioned) {
             // The empty paths make it differ when it is published again.
             if !old.paths.is_empty() && table.is_logged {
@@ -289,9 +315,9 @@ impl Comparer<'_> {
         // Only the stream would show a first row, so the table must have stayed published.
         let is_published = new.paths.iter().any(|path| old.paths.contains(path));
         new.is_empty |= old.is_empty && old.file == new.file && is_published;
-        new.has_lost_key = !new.ancestors.is_empty()
+        new.had_identity |= !new.ancestors.is_empty()
             && new.key.is_empty()
-            && (old.has_lost_key || !old.key.is_empty());
+            && (old.had_identity || !old.key.is_empty());
         new.truncations =
             old.truncations.iter().copied().filter(|it| !visibility.sees(*it)).collect();
         for column in &mut new.columns {
@@ -332,6 +358,7 @@ impl Comparer<'_> {
             () if new.is_output() && (old.key != new.key || is_renamed_key) => {
                 "has a different key"
             }
+            () if table.partitioned && new.is_output() && old.paths.is_empty() => UNPUBLISHED,
             () if table.partitioned => return None,
             () if is_moved && old.is_empty && new.is_empty => return None,
             () if is_moved && new.is_under_root() => "was detached and attached again",
@@ -533,6 +560,10 @@ impl Comparer<'_> {
         reason: String,
         kind: DriftKind,
     ) -> Result<(), ConnectorError> {
+        // Such a table is stale, and is read whole on its return. Its copies must not be emptied.
+        if self.withdrawn_roots.values().any(|root| *root == name) {
+            return Ok(());
+        }
         let inventory = &self.survey.inventory;
         let table = self.named.get(name).copied();
         match table.map(|table| (table, inventory.output_of(table))) {
@@ -560,9 +591,13 @@ impl Comparer<'_> {
         if old.paths.is_empty() && jobs.is_some_and(|it| it.stale_reason().is_some()) {
             return;
         }
+        let (cause, subject) = match table.partitioned {
+            true => ("has a partition without a replica identity", "that partition"),
+            false => ("has no replica identity", "it"),
+        };
         let reason = format!(
-            "{} has no replica identity, and is out of the publication until it gets a primary key \
-             or REPLICA IDENTITY FULL",
+            "{} {cause}, and is out of the publication until {subject} gets a primary key or REPLICA \
+             IDENTITY FULL",
             table.name
         );
         self.report_whole(&old.name, reason, DriftKind::Withdrawn);

@@ -7,6 +7,7 @@ use crate::inventory::{Attribute, Inventory, Table};
 use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::offset::xid::Commit;
+use crate::pgoutput::ReplicaIdentity;
 use crate::schema::identity::IdPrefix;
 use crate::schema::key_order::{Key, KeyOrder};
 use crate::schema::lineage::Family;
@@ -148,9 +149,10 @@ pub(crate) struct TableState {
     pub(crate) last_column: i16,
     /// The numbers of the key's columns, in ascending order.
     pub(crate) key: Vec<i16>,
-    /// Whether this partition has had a key. Its withdrawal from the publication can take several checks.
+    /// Whether this partition, which has no key, has had a replica identity. Its withdrawal from the
+    /// publication can take several checks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_lost_key: bool,
+    pub(crate) had_identity: bool,
     /// The transaction in which the table first appeared in the replication stream. Cleared once a
     /// catalog check has seen the table.
     pub(crate) first_seen: Option<Commit>,
@@ -215,6 +217,9 @@ impl TableState {
             places: inventory.places(table),
             published_as: output.map(|it| it.oid).filter(|oid| *oid != table.oid),
             key: key.map(|it| it.number).collect(),
+            had_identity: table.parent.is_some()
+                && table.key.is_empty()
+                && table.identity == ReplicaIdentity::Full,
             ..Self::default()
         }
     }
