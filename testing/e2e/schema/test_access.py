@@ -213,6 +213,35 @@ class Access(CutoverTest):
         self.replicate(source, target, FULL)
         self.assertIn(f"no table grants writes to {frozen} in", self.command("cutover", source, target, "", 0))
 
+    def test_a_partial_or_unrecorded_freeze_is_named_in_postgres_and_mysql(self) -> None:
+        mysql_server().run("GRANT GRANT OPTION ON *.* TO admin")
+        for engine, host in (("postgres", ""), ("mysql", "@%")):
+            source, target = self.pair(engine, engine)
+            app, early = f"{source.name}_app", f"{source.name}_early"
+            source.run(f"""CREATE USER {app}; CREATE USER {early}; GRANT INSERT, DELETE ON orders TO {app}, {early};
+                GRANT INSERT ON other TO {app}; REVOKE ALL ON orders FROM {early}""")
+            self.replicate(source, target, FULL)
+            # The first is a migration, and the second a freeze of one table.
+            for privilege in ("DELETE", "INSERT"):
+                source.run(f"REVOKE {privilege} ON orders FROM {app}")
+                self.replicate(source, target)
+            printed = self.command("cutover", source, target, "--accept 'freeze of nobody'", 3)
+            self.assertIn("--accept 'freeze of nobody' matches no difference", printed)
+            printed = self.cut_over(source, target, f"--accept 'freeze of {app}{host}'")
+            self.assertNotIn("matches no difference", printed)
+            self.assertIn(f"{app}{host} has lost DELETE on table", printed)
+            self.assertRegex(printed, f"no privilege of their own .*{early}")
+            granted = target.run(f"""SELECT privilege_type FROM information_schema.table_privileges
+                WHERE grantee LIKE '%{app}%' AND table_name = 'orders'""")
+            self.assertEqual(granted, "INSERT")
+
+    def test_a_mistyped_role_is_named_by_a_dry_run_in_postgres_and_mysql(self) -> None:
+        for engine, role in (("postgres", "postgres"), ("mysql", "admin")):
+            source, target = self.pair(engine, engine)
+            printed = self.replicate(source, target, f"--dry-run --map-role odl={role} --map-role {role}=nwe")
+            found = re.findall(r"names (\w+), which is not a role of the (\w+)", printed)
+            self.assertEqual(found, [("odl", "source"), ("nwe", "target")])
+
     def test_a_mysql_account_needs_its_default_role(self) -> None:
         source, target = self.pair("mysql", "mysql")
         old, new, role = (f"{source.name}_{name}" for name in ("old", "new", "role"))

@@ -18,7 +18,7 @@ use crate::error::{CommandError, Exit};
 use crate::operator::{Event, Operator};
 use crate::remedy::Remedy;
 use crate::selection::Narrowing;
-use crate::text::safe;
+use crate::text::{safe, shell_word};
 
 /// The error code for a cut-over that would be unsafe.
 pub const CUTOVER_REFUSED: &str = "CUTOVER_REFUSED";
@@ -148,7 +148,18 @@ impl<'a> CutoverLog<'a> {
 
     /// Sets the names of the accepted differences, and whether minor ones need to be accepted too.
     pub fn tolerate(&self, accepted: Vec<String>, is_strict: bool) {
-        self.tolerance.replace(Tolerance { accepted, is_strict });
+        self.tolerance.replace(Tolerance { unmatched: accepted.clone(), accepted, is_strict });
+    }
+
+    /// Warns once of each accepted name that no difference has had, because it may be mistyped.
+    pub fn warn_of_unmatched(&self) {
+        let names = std::mem::take(&mut self.tolerance.borrow_mut().unmatched);
+        for name in names {
+            self.warn(&format!(
+                "--accept {} matches no difference that this run has found",
+                shell_word(&name)
+            ));
+        }
     }
 
     /// Returns true if the operator has accepted the difference of this name.
@@ -158,7 +169,7 @@ impl<'a> CutoverLog<'a> {
 
     /// Returns true if the difference prevents the cut-over.
     pub fn refuses(&self, difference: &Difference) -> bool {
-        self.tolerance.borrow().refuses(difference)
+        self.tolerance.borrow_mut().refuses(difference)
     }
 
     /// Fails if one of the differences prevents the cut-over. Warns once of each other one that

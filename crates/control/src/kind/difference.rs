@@ -56,11 +56,14 @@ impl Difference {
 #[derive(Default)]
 pub(super) struct Tolerance {
     pub(super) accepted: Vec<String>,
+    /// The accepted names that no difference has had so far.
+    pub(super) unmatched: Vec<String>,
     pub(super) is_strict: bool,
 }
 
 impl Tolerance {
-    pub(super) fn refuses(&self, difference: &Difference) -> bool {
+    pub(super) fn refuses(&mut self, difference: &Difference) -> bool {
+        self.unmatched.retain(|name| *name != difference.name);
         let matters = match difference.impact {
             Impact::Pending => false,
             Impact::Minor => self.is_strict,

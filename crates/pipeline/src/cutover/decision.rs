@@ -63,7 +63,6 @@ pub(super) fn refuse_kept_rows(sink: &Connector) -> Result<(), CommandError> {
 }
 
 /// Returns true if the cut-over may succeed without the `rejected` definitions.
-pub(super) fn tolerates(rejected: &[Rejected], options: &CutoverOptions) -> bool {
-    let mut open = rejected.iter().filter(|object| !options.accept.contains(&object.name));
-    options.accept_rejected || !open.any(|object| options.strict || object.is_essential)
+pub(super) fn tolerates(rejected: &[&Rejected], options: &CutoverOptions) -> bool {
+    options.accept_rejected || !rejected.iter().any(|object| options.strict || object.is_essential)
 }

@@ -42,7 +42,6 @@ impl Run<'_> {
         Ok(CutoverReport {
             source: marker.connector,
             sink: marker.sink,
-            warnings: self.log.warnings(),
             ..CutoverReport::default()
         })
     }

@@ -23,7 +23,7 @@ use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::kind::{
-    CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
+    CUTOVER_REFUSED, CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
 };
 use highwater_control::selection::Narrowing;
 use highwater_control::server::{Server, path, url_flag};
@@ -130,7 +130,11 @@ impl<'a> Cutover<'a> {
             pipelines.retain(|own| writes(own) || !reads(&own.source, &new));
         }
         let mut run = Run { api, kinds, options, source, databases, log };
-        Box::pin(run.perform(&connectors, &pipelines)).await
+        let outcome = Box::pin(run.perform(&connectors, &pipelines)).await;
+        if outcome.as_ref().err().is_none_or(|error| error.code == CUTOVER_REFUSED) {
+            log.warn_of_unmatched();
+        }
+        outcome.map(|report| CutoverReport { warnings: log.warnings(), ..report })
     }
 }
 
@@ -356,7 +360,6 @@ impl Run<'_> {
         Ok(CutoverReport {
             source: pipeline.source.name.clone(),
             sink: pipeline.sink.name.clone(),
-            warnings: self.log.warnings(),
             read_only_sql: self.databases.read_only_sql(pipeline).await?,
             writable_sql: match self.databases.reversal() {
                 Some(target) => target.releasing_sql().await?,

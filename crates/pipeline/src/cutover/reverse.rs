@@ -6,6 +6,7 @@
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Marker, ReplicateOptions, Reversal, ReversalTarget, refused};
+use highwater_control::remedy;
 use highwater_control::remedy::RETRY;
 use highwater_control::server::configs::reconfigure;
 use highwater_control::server::{path, url_flag};
@@ -101,8 +102,14 @@ impl Run<'_> {
         // The operator's variables would give each database the password of the other.
         let mut replication = Replication::new(&self.kinds, &(), request, &old, options)?;
         Box::pin(replication.check(self.api, false)).await.map_err(|error| {
-            error
-                .after("for --reverse, the new database is the source and the old one the target: ")
+            // The checks name the databases by their roles in the new pipeline, unlike the command.
+            let roles = format!(
+                "in this step, the source is the new database {}, and the target is the old one, {}: ",
+                self.databases.url(),
+                self.source.url(true)
+            );
+            let steps = remedy![roles, error.details.remedy.clone()];
+            error.after("for --reverse, the new database is the source and the old one the target: ").remedy(steps)
         })?;
         Ok(replication)
     }
@@ -157,7 +164,6 @@ impl Run<'_> {
         Ok(CutoverReport {
             source: marker.connector,
             sink: marker.sink,
-            warnings: self.log.warnings(),
             read_only_sql: self.reversal_target()?.guarding_sql().await?,
             writable_sql: self.reversal_target()?.releasing_sql().await?,
             way_back: Some(WayBack {

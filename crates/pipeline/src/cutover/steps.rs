@@ -123,7 +123,9 @@ impl Run<'_> {
         &mut self,
         rejected: &[Rejected],
     ) -> Result<(), CommandError> {
-        if decision::tolerates(rejected, &self.options) {
+        let open: Vec<_> =
+            rejected.iter().filter(|object| !self.log.accepts(&object.name)).collect();
+        if decision::tolerates(&open, &self.options) {
             return Ok(());
         }
         let flag = if self.options.strict { "replace --strict with" } else { "add" };

@@ -6,8 +6,10 @@ use std::time::Duration;
 use highwater_control::connector::{Connector, Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Comparison, refused};
+use highwater_control::kind::{Comparison, Draft, refused};
+use highwater_control::operator::Operator;
 use highwater_control::selection::{Narrowing, selected};
+use highwater_control::text::safe;
 use highwater_database::Address;
 use highwater_verify::{Cause, CopyOptions, Database, Engine, Listed, TargetNames};
 
@@ -32,6 +34,23 @@ pub(super) fn is_copied([source, target]: [&Endpoint; 2], sink: &Connector) -> b
 pub(super) fn role_map(sink: &Connector) -> Result<RoleMap, CommandError> {
     let roles = RoleMap::parse(sink.config[ROLE_MAP].as_str().unwrap_or_default());
     roles.map_err(|why| refused(&format!("{ROLE_MAP} {why}"), "correct it"))
+}
+
+/// Warns of the entries of a newly given role map that can have no effect (rule U5).
+pub(super) async fn check_role_map(
+    operator: &dyn Operator,
+    draft: &Draft,
+    target: &mut Database,
+) -> Result<(), CommandError> {
+    let given = draft.options.sink_settings.get(ROLE_MAP).and_then(|text| text.as_str());
+    // The validation of the sink's settings rejects a malformed map.
+    if let (Some(Ok(roles)), Some(source)) = (given.map(RoleMap::parse), &draft.source) {
+        let mut source = Database::connect(source.address(), "source", STATEMENT_TIMEOUT).await?;
+        for warning in roles.unknown(&mut source, target).await {
+            operator.warn(&safe(warning));
+        }
+    }
+    Ok(())
 }
 
 const fn holdings_of(sink: &str) -> Document<'_> {
@@ -118,13 +137,15 @@ impl Sides {
     }
 }
 
-/// Records the source's privileges while applications still use it. A frozen role keeps its earlier
-/// record, unless the pipeline `is_new`. Returns a warning for each other role that can write less.
+/// Records the source's privileges while applications still use it. Lost ones stay in the record,
+/// unless the pipeline `is_new`. Returns a warning for each loss that is no freeze, or whose name the
+/// operator `accepts`.
 pub(super) async fn record_privileges(
     endpoints: [&Endpoint; 2],
     pipeline: &Pipeline,
     narrowing: &Narrowing,
     is_new: bool,
+    accepts: impl Fn(&str) -> bool,
 ) -> Result<Vec<String>, CommandError> {
     if !is_copied(endpoints, &pipeline.sink) {
         return Ok(Vec::new());
@@ -137,12 +158,12 @@ pub(super) async fn record_privileges(
     let document = holdings_of(&pipeline.sink.name);
     let earlier = document.read::<Vec<Holding>>(&mut sides.target).await?.filter(|_| !is_new);
     let mut warnings = Vec::new();
-    for loss in present.losses(earlier.as_deref().unwrap_or_default()) {
-        if loss.is_total {
-            present.holdings.extend(loss.holdings);
-        } else {
+    for mut loss in present.losses(earlier.as_deref().unwrap_or_default()) {
+        if accepts(&loss.revocation()) || !(loss.is_total || accepts(&loss.freeze())) {
             warnings.push(loss.warning());
+            loss.holdings.iter_mut().for_each(|holding| holding.is_revoked = true);
         }
+        present.holdings.extend(loss.holdings);
     }
     if earlier.as_ref() != Some(&present.holdings) {
         document.store(endpoints[1], &present.holdings).await?;

@@ -112,7 +112,7 @@ impl SqlTarget {
             if is_new && self.is_source_new {
                 unlogged_names::record(endpoints, &pipeline.sink.name).await?;
             }
-            access::record_privileges(endpoints, pipeline, &self.narrowing, is_new).await
+            access::record_privileges(endpoints, pipeline, &self.narrowing, is_new, |_| false).await
         };
         let warnings = Box::pin(recorded).await.unwrap_or_else(|error| {
             vec![format!("the source's state was not recorded for a cut-over: {}", error.what)]
@@ -281,6 +281,7 @@ impl Target for SqlTarget {
     ) -> Result<Option<String>, CommandError> {
         let mut target = self.endpoint.connect(operator, STATEMENT_TIMEOUT).await?;
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
+        access::check_role_map(operator, draft, &mut target).await?;
         self.evolution = Some(Evolution { sets_sink: true, ..Evolution::default() });
         let sink = self.config(draft)?;
         self.narrowing = Narrowing::new(&sink, &[])?;
@@ -339,6 +340,7 @@ impl Target for SqlTarget {
         }
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
         let source = draft.select_tables(api).await?;
+        access::check_role_map(api.operator(), draft, &mut target).await?;
         let stored = draft.stored_sink.as_ref().unwrap_or(&Value::Null);
         let earlier_narrowing = Narrowing::load(api, &draft.name, stored).await?;
         let format = table_format(&sink);

@@ -19,6 +19,13 @@ const WRITES: [&str; 3] = ["INSERT", "UPDATE", "DELETE"];
 /// The privileges that admit a role to a database, a schema or a sequence.
 const ENTRY: [&str; 2] = ["CONNECT", "USAGE"];
 
+/// Lists PostgreSQL's [`Holdings::local_users`].
+const LOCAL_USERS: &str = "SELECT rolname FROM pg_roles r
+    WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname <> current_user
+    AND NOT EXISTS (SELECT FROM pg_auth_members WHERE member = r.oid)
+    AND NOT EXISTS (SELECT FROM pg_shdepend, pg_database d
+        WHERE refobjid = r.oid AND datname = current_database() AND d.oid NOT IN (dbid, objid)) ORDER BY 1";
+
 /// Something on which privileges are granted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub(super) struct Subject {
@@ -39,6 +46,9 @@ pub(crate) struct Holding {
     /// Whether the subject is a PostgreSQL database or schema.
     pub(super) is_of_container: bool,
     pub(super) privileges: BTreeSet<String>,
+    /// Whether these privileges are known to be revoked permanently. They are never restored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_revoked: bool,
 }
 
 impl Holding {
@@ -48,7 +58,7 @@ impl Holding {
     }
 
     fn may_freeze(&self) -> bool {
-        self.writes() || self.has_any(&ENTRY)
+        !self.is_revoked && (self.writes() || self.has_any(&ENTRY))
     }
 
     fn writes(&self) -> bool {
@@ -62,13 +72,15 @@ pub(crate) struct Holdings {
     pub(crate) holdings: Vec<Holding>,
     pub(super) roles: BTreeSet<String>,
     pub(super) subjects: BTreeSet<Subject>,
+    /// The ordinary users that have no group, and no privilege in another database.
+    pub(super) local_users: Vec<String>,
 }
 
 /// The privileges that were revoked from one role, which can write less since.
 pub(crate) struct Loss {
     role: String,
     pub(crate) holdings: Vec<Holding>,
-    /// Whether the role has lost all its writes, or the entry to a database or a schema.
+    /// Whether the role has lost all its writes to some table, or the entry to a database or a schema.
     pub(crate) is_total: bool,
 }
 
@@ -93,6 +105,22 @@ impl Holdings {
         })
     }
 
+    /// Returns a warning about the users without any privilege, which is what `REVOKE ALL` leaves.
+    pub(crate) fn unprivileged(&self, losses: &[Loss]) -> Option<String> {
+        let mut users = self.local_users.clone();
+        users.retain(|user| {
+            self.holdings.iter().all(|own| own.role != *user)
+                && losses.iter().all(|loss| loss.role != *user)
+        });
+        (!users.is_empty()).then(|| {
+            format!(
+                "these users have no privilege of their own in the source, and get none in the target: {}; \
+                 if a REVOKE ALL froze the source, repeat their grants in the target",
+                users.join(", ")
+            )
+        })
+    }
+
     pub(crate) fn losses(&self, earlier: &[Holding]) -> Vec<Loss> {
         let present: BTreeMap<_, _> =
             self.holdings.iter().map(|own| ((&own.role, &own.subject), &own.privileges)).collect();
@@ -108,11 +136,15 @@ impl Holdings {
         }
         let mut losses = Vec::new();
         for (role, holdings) in lost {
-            let has_lost_writes = holdings.iter().any(Holding::writes);
-            let still_writes = self.holdings.iter().any(|own| own.role == role && own.writes());
-            let is_shut_out = holdings.iter().any(|own| own.is_of_container && own.has_any(&ENTRY));
-            let is_total = has_lost_writes && !still_writes || is_shut_out;
-            if holdings.iter().any(|own| own.may_freeze() || own.has_any(&["EXECUTE"])) {
+            let writing = self.holdings.iter().filter(|own| own.role == role && own.writes());
+            let written: BTreeSet<_> = writing.map(|own| &own.subject.name).collect();
+            let is_total = holdings.iter().filter(|own| own.may_freeze()).any(|own| {
+                own.is_of_container || own.writes() && !written.contains(&own.subject.name)
+            });
+            if holdings
+                .iter()
+                .any(|own| own.is_revoked || own.may_freeze() || own.has_any(&["EXECUTE"]))
+            {
                 let role = if role.is_empty() { "PUBLIC" } else { role }.to_owned();
                 losses.push(Loss { role, holdings, is_total });
             }
@@ -132,7 +164,7 @@ impl Loss {
         format!("revocation from {}", self.role)
     }
 
-    /// Splits off the losses on objects that the role did not write. A freeze does not explain those.
+    /// Splits off the losses that a freeze does not explain, such as on objects that the role did not write.
     pub(crate) fn split_unrelated(&mut self) -> Option<Self> {
         let holdings: Vec<_> = self.holdings.extract_if(.., |own| !own.may_freeze()).collect();
         (!holdings.is_empty()).then(|| Self { role: self.role.clone(), holdings, is_total: false })
@@ -177,7 +209,10 @@ impl Loss {
 pub(crate) async fn read(source: &mut Database, scope: &Scope) -> Result<Option<Holdings>, Error> {
     match source.engine {
         Engine::MySql => mysql::holdings(source, scope).await,
-        Engine::Postgres => Ok(Some(catalog::read(source, false, false).await?.holdings(scope))),
+        Engine::Postgres => {
+            let holdings = catalog::read(source, false, false).await?.holdings(scope);
+            Ok(Some(Holdings { local_users: source.rows(LOCAL_USERS).await?.concat(), ..holdings }))
+        }
     }
 }
 
@@ -208,6 +243,7 @@ impl Catalog {
                 is_of_rows: object.kind == "TABLE",
                 is_of_container: matches!(&*object.kind, "DATABASE" | "SCHEMA"),
                 privileges,
+                is_revoked: false,
             }));
         }
         result

@@ -27,6 +27,11 @@ const GRANTS: [&str; 5] = [
      FROM mysql.procs_priv WHERE db = DATABASE()",
 ];
 
+/// Lists the accounts that have no privilege on any database or table.
+const LOCAL_USERS: &str = "SELECT CONCAT(user, '@', host) FROM mysql.user u WHERE host <> ''
+    AND NOT EXISTS (SELECT 1 FROM mysql.db d WHERE d.user = u.user)
+    AND NOT EXISTS (SELECT 1 FROM mysql.tables_priv t WHERE t.user = u.user) ORDER BY 1";
+
 /// The views, sequences and routines, which keep their names.
 const OTHERS: [&str; 2] = [
     "SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE() AND table_type IN ('VIEW', 'SEQUENCE')",
@@ -157,11 +162,17 @@ pub(super) async fn holdings(
             is_of_rows: true,
             is_of_container: false,
             privileges,
+            is_revoked: false,
         }));
     }
     holdings.retain(|holding| subjects.contains(&holding.subject));
     let roles = catalog.accounts.iter().map(Account::to_string).collect();
-    Ok(Some(Holdings { holdings, roles, subjects }))
+    let users = source.rows(LOCAL_USERS).await?.concat();
+    let users = users.iter().map(|text| Account::parse(text)).filter(|user| {
+        !user.is_built_in() && catalog.memberships.iter().all(|pair| !pair.contains(user))
+    });
+    let local_users = users.map(|user| user.to_string()).collect();
+    Ok(Some(Holdings { holdings, roles, subjects, local_users }))
 }
 
 /// Returns `None` if the user may not read the grant tables. `information_schema` would then

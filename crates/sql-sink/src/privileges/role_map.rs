@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_verify::Engine;
+use highwater_verify::{Database, Engine};
 
 /// The sink's setting.
 pub(crate) const ROLE_MAP: &str = "schema.role.map";
@@ -36,6 +36,32 @@ impl RoleMap {
         let back: BTreeMap<_, _> = self.0.iter().map(|(old, new)| (new, old)).collect();
         let items: Vec<_> = back.iter().map(|(new, old)| format!("{new}={old}")).collect();
         (back.len() == self.0.len()).then(|| items.join(","))
+    }
+
+    /// Returns a warning for each name that its database lacks.
+    pub(crate) async fn unknown(
+        &self,
+        source: &mut Database,
+        target: &mut Database,
+    ) -> Vec<String> {
+        if source.engine != target.engine {
+            return vec![format!("{ROLE_MAP} has no effect between different engines")];
+        }
+        let sql = match source.engine {
+            Engine::Postgres => "SELECT rolname FROM pg_roles",
+            Engine::MySql => "SELECT user, CONCAT(user, '@', host) FROM mysql.user",
+        };
+        let (old, new): (Vec<_>, Vec<_>) = self.0.iter().unzip();
+        let mut warnings = Vec::new();
+        for (side, database, names) in [("source", source, old), ("target", target, new)] {
+            // The cut-over reports a user who may not read the accounts.
+            let Ok(roles) = database.rows(sql).await.map(|rows| rows.concat()) else { continue };
+            for name in names.into_iter().filter(|name| !roles.contains(name)) {
+                warnings
+                    .push(format!("{ROLE_MAP} names {name}, which is not a role of the {side}"));
+            }
+        }
+        warnings
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {

@@ -42,17 +42,16 @@ impl SqlCutover<'_> {
             );
             return Ok(questions);
         };
-        if let Some(warning) = present.unrecorded_freeze(&losses) {
-            self.warn_once(&warning);
-        }
+        let warnings = [present.unrecorded_freeze(&losses), present.unprivileged(&losses)];
+        warnings.iter().flatten().for_each(|warning| self.warn_once(warning));
         for mut loss in losses {
+            let is_permanent = self.log.accepts(&loss.revocation());
             if let Some(unrelated) = loss.split_unrelated() {
                 self.warn_once(&unrelated.warning());
             }
             if loss.holdings.is_empty() {
                 continue;
             }
-            let is_permanent = self.log.accepts(&loss.revocation());
             if !is_permanent && self.log.accepts(&loss.freeze()) {
                 self.warn_once(&loss.restoration());
                 sides.scope.restored.extend(loss.holdings);

@@ -105,7 +105,10 @@ impl RehearsalTarget for SqlCutover<'_> {
             self.refresh_statistics(&mut sessions.writer, &open.tables).await,
         ];
         let endpoints = [&self.source, &self.target];
-        for warning in record_privileges(endpoints, pipeline, &self.narrowing, false).await? {
+        let accepts = |name: &str| self.log.accepts(name);
+        for warning in
+            record_privileges(endpoints, pipeline, &self.narrowing, false, accepts).await?
+        {
             self.warn_once(&warning);
         }
         let unlogged = self.unlogged_obstacles(pipeline, options.clone()).await?;
