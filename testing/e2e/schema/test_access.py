@@ -140,8 +140,9 @@ class Access(CutoverTest):
 
     def test_a_lower_level_refuses_only_a_target_that_is_more_open(self) -> None:
         source, target = self.pair("postgres", "postgres")
-        source.run("GRANT SELECT ON orders TO PUBLIC")
+        source.run("GRANT SELECT ON orders TO PUBLIC; CREATE VIEW v AS TABLE orders")
         self.replicate(source, target)
+        self.assertIn("do not change the exit code", self.command("verify", source, target, "--strict"))
         target.run("GRANT DELETE ON other TO PUBLIC")
         note = "access: privileges on table public.other differ: only the target grants DELETE TO PUBLIC"
         self.assertIn(note, self.notes(source, target))

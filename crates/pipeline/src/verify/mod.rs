@@ -121,6 +121,14 @@ impl Verification {
         if is_strict && self.tables.iter().any(|table| table.name.is_described()) {
             operator.warn("--strict compares no indexes or sequences of this source");
         }
+        if is_strict
+            && !(self.comparison.definitions.is_empty() && self.comparison.access.is_empty())
+        {
+            operator.warn(
+                "the differences in definitions and access do not change the exit code; highwater \
+                 cutover with --check and --strict refuses those that it cannot remove",
+            );
+        }
         verdict::outcome(&self.comparison, self.pipeline.as_ref(), &self.tables, is_strict)
     }
 }

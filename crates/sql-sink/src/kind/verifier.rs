@@ -236,7 +236,7 @@ async fn compare_tables(
             definitions::unseen(&mut sides.source, &mut sides.target, sink).await?;
         sides.select(tables, &names, sink).await?;
         Box::pin(sides.report(&mut comparison)).await?;
-        // `--strict` must not reject the access to other objects, or the pipeline's own publication.
+        // The access to other objects, and the pipeline's own publication, are no faults of the copy.
         let Comparison { access, definitions, remarks, .. } = &mut comparison;
         let publications = definitions.extract_if(.., |own| own.name.starts_with("publication "));
         remarks
