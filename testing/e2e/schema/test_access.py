@@ -138,6 +138,19 @@ class Access(CutoverTest):
         self.assertEqual(target.run(f"SET ROLE {new}; SELECT id FROM orders"), "2")
         self.assertRaisesRegex(RuntimeError, "denied", target.run, f"SET ROLE {new}; TABLE other")
 
+    def test_a_materialized_view_is_filled_as_its_owner_under_the_settings(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        web = f"{source.name}_web"
+        source.run(f"""CREATE ROLE {web}; ALTER DATABASE {source.name} SET timezone = 'Asia/Tokyo';
+            ALTER TABLE orders ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON orders USING (id = 2);
+            CREATE MATERIALIZED VIEW feed AS SELECT id, timestamptz '2020-01-01 20:00Z'::date FROM orders;
+            CREATE MATERIALIZED VIEW digest AS TABLE feed; ALTER MATERIALIZED VIEW feed OWNER TO {web}""")
+        self.replicate(source, target, FULL)
+        self.assertIn("rows of materialized view public.feed", self.command("cutover", source, target, "", 3))
+        source.run(f"GRANT SELECT ON orders TO {web}")
+        self.cut_over(source, target)
+        self.assertEqual(target.run("TABLE digest"), "2|2020-01-02")
+
     def test_a_lower_level_refuses_only_a_target_that_is_more_open(self) -> None:
         source, target = self.pair("postgres", "postgres")
         source.run("GRANT SELECT ON orders TO PUBLIC; CREATE VIEW v AS TABLE orders")

@@ -54,8 +54,9 @@ class Behaviour(CutoverTest):
     def test_citext_ignores_case_in_mysql(self) -> None:
         source, target = Schema.create("postgres"), Schema.create("mysql")
         source.run("""CREATE EXTENSION citext; CREATE TABLE member (id int PRIMARY KEY, mail citext UNIQUE);
-            INSERT INTO member VALUES (1, 'Ann'), (2, 'Änn')""")
+            INSERT INTO member VALUES (1, 'Ann'), (2, 'Änn'); CREATE VIEW mails AS TABLE member""")
         self.replicate(source, target, FULL)
+        self.assertRegex(self.command("cutover", source, target, "--check"), "does not get these: .*view public.mails")
         self.command("cutover", source, target, "--strict")
         self.assertEqual(target.run("SELECT id FROM member WHERE mail = 'ANN'"), "1")
         self.assertRaisesRegex(RuntimeError, "Duplicate", target.run, "INSERT INTO member VALUES (3, 'ann')")

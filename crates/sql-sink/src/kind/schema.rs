@@ -381,26 +381,21 @@ impl Schema {
     /// Creates the schema objects that a cut-over needs at `stage`, and reports those that the
     /// target rejects. The last stage also reports the other objects that are not copied.
     ///
-    /// Returns the kind and name of each object that the target rejected.
+    /// Returns all objects that were not created.
     pub(crate) async fn finish(
         &self,
         operator: &dyn Operator,
         stage: Stage,
-    ) -> Result<Vec<String>, CommandError> {
-        let copier = self.copier(operator).await?;
-        let (mut rejected, others): (Vec<_>, Vec<_>) = copier
-            .finish(stage)
-            .await
-            .map_err(failed)?
-            .into_iter()
-            .partition(|own| matches!(own.reason, Reason::Rejected(_)));
-        let names = rejected.iter().map(|own| format!("{} {}", own.kind, own.name)).collect();
-        if stage == Stage::Cutover {
-            rejected.extend(others);
-            self.note_search_path(operator, &copier).await?;
+    ) -> Result<Vec<Omission>, CommandError> {
+        let copier = self.copier(operator).await?.emptying_views();
+        let omissions = copier.finish(stage).await.map_err(failed)?;
+        let mut reported = omissions.clone();
+        match stage {
+            Stage::Cutover => self.note_search_path(operator, &copier).await?,
+            Stage::CaughtUp => reported.retain(|own| matches!(own.reason, Reason::Rejected(_))),
         }
-        self.report(operator, &copier, rejected);
-        Ok(names)
+        self.report(operator, &copier, reported);
+        Ok(omissions)
     }
 
     /// Reports how applications can find a MySQL database's tables in a PostgreSQL target.

@@ -106,6 +106,7 @@ pub struct Copier {
     entries: Option<Vec<Entry>>,
     /// The source's definitions, if its connector has read them.
     definitions: Option<Definitions>,
+    empties_views: bool,
 }
 
 impl Copier {
@@ -137,12 +138,19 @@ impl Copier {
             selection,
             entries,
             definitions: None,
+            empties_views: false,
         })
     }
 
     /// Makes the copier use these definitions instead of querying the source.
     pub(crate) fn with_definitions(self, definitions: Definitions) -> Self {
         Self { definitions: Some(definitions), ..self }
+    }
+
+    /// Makes the cut-over empty the materialized views, which the caller fills once they have their
+    /// owners. The target's user may see more rows than those.
+    pub(crate) fn emptying_views(self) -> Self {
+        Self { empties_views: true, ..self }
     }
 
     /// Returns a sentence for each part of the source's catalog that could not be read.
@@ -485,9 +493,10 @@ impl Copier {
         Ok(script.all_omissions())
     }
 
-    /// Refreshes the materialized views that were created from `pg_dump` output. Views that are
-    /// already populated are skipped unless `refreshes_all` is true.
+    /// Refreshes the materialized views that were created from `pg_dump` output. Populated ones are
+    /// skipped until the cut-over.
     async fn refresh_views(&self, runner: &mut Runner<'_>, refreshes_all: bool) -> Result<()> {
+        let ending = if refreshes_all && self.empties_views { " WITH NO DATA" } else { "" };
         let views: Vec<_> = self
             .entries
             .iter()
@@ -498,7 +507,7 @@ impl Copier {
             return Ok(());
         }
         let sql = format!(
-            "SELECT schemaname, matviewname, format('REFRESH MATERIALIZED VIEW %I.%I', schemaname, matviewname)
+            "SELECT schemaname, matviewname, format('REFRESH MATERIALIZED VIEW %I.%I{ending}', schemaname, matviewname)
              FROM pg_matviews WHERE {refreshes_all} OR NOT ispopulated"
         );
         let rows = runner.target.query(&sql).await?;

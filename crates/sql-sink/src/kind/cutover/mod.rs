@@ -3,7 +3,7 @@
 //! `access` copies owners and privileges, `unlogged` the tables that the trail lacks, and `behaviour`
 //! names what another engine does differently. `unlogged_names` finds the renames that rules have missed.
 //!
-//! `steps` and `large_objects` prepare the target, `marker` stores the progress in it, and
+//! `steps`, `views` and `large_objects` prepare the target, `marker` stores the progress in it, and
 //! `privileges` builds the SQL for administrators. `rehearsal` works while the source is written.
 //! `reversal` prepares the way back.
 
@@ -17,11 +17,12 @@ mod reversal;
 mod steps;
 pub(super) mod unlogged;
 pub(super) mod unlogged_names;
+mod views;
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use highwater_control::connector::Pipeline;
+use highwater_control::connector::{Pipeline, is_set};
 use highwater_control::endpoint::{Endpoint, READ_WRITE_OPTION};
 use highwater_control::error::CommandError;
 use highwater_control::kind::{
@@ -34,9 +35,9 @@ use serde_json::Value;
 
 use super::config::{configure_comparison, sink_settings};
 use super::copies::Copies;
-use super::schema::Schema;
+use super::schema::{LEVEL, Schema};
 use super::verifier::compare_scope;
-use crate::schema::Stage;
+use crate::schema::{Omission, Reason, Stage};
 
 /// The kinds of object without which the applications' writes would have other effects.
 const ESSENTIAL: [&str; 5] = ["trigger ", "foreign key ", "rule ", "policy ", "row security "];
@@ -131,18 +132,36 @@ impl CutoverTarget for SqlCutover<'_> {
         is_sink_stopped: bool,
     ) -> Result<Vec<Rejected>, CommandError> {
         let configs = [&pipeline.source.config, &pipeline.sink.config];
-        let Some(schema) = Schema::of([&self.source, &self.target], configs, &self.narrowing)
-        else {
-            return Ok(Vec::new());
-        };
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
-        let names = schema.finish(self.log.operator, stage).await?;
+        let omissions = match Schema::of([&self.source, &self.target], configs, &self.narrowing) {
+            Some(schema) => schema.finish(self.log.operator, stage).await?,
+            None => Vec::new(),
+        };
+        let (mut rejected, mut left_out) = (Vec::new(), Vec::new());
+        for Omission { reason, kind, name, .. } in omissions {
+            let name = format!("{kind} {name}");
+            match reason {
+                Reason::Rejected(_) => {
+                    rejected.push(Rejected::new(name.clone(), is_essential(&name)))
+                }
+                Reason::NeedsFull | Reason::Unsupported => left_out.push(name),
+                Reason::AtCutover => {}
+            }
+        }
+        // Within one engine, the comparison of definitions names them.
+        if self.source.engine != self.target.engine && !left_out.is_empty() {
+            self.warn_once(&format!("the target does not get these: {}", left_out.join(", ")));
+        }
         if is_sink_stopped {
             self.copy_access(pipeline).await?;
+            // A lower level does not promise the views, which then belong to the operator.
+            let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
+            let stale = self.refresh_views().await?;
+            rejected.extend(stale.into_iter().map(|name| Rejected::new(name, is_full)));
         } else {
             self.close_routines(pipeline).await?;
         }
-        Ok(names.iter().map(|name| Rejected::new(name.clone(), is_essential(name))).collect())
+        Ok(rejected)
     }
 
     fn ignore_columns(&mut self, options: CopyOptions) {
