@@ -163,6 +163,17 @@ class Access(CutoverTest):
         self.command("cutover", source, target, "--strict", 3)
         self.assertIn("only the source grants SELECT TO PUBLIC", self.cut_over(source, target, ""))
 
+    def test_a_role_that_administers_only_the_target_is_refused(self) -> None:
+        source, target = self.pair("postgres", "postgres")
+        old, new, group = (f"{source.name}_{name}" for name in ("old", "new", "group"))
+        source.run(f"""CREATE ROLE {old}; GRANT SELECT ON orders TO {old};
+            CREATE ROLE {group} IN ROLE pg_read_server_files; CREATE ROLE {new} REPLICATION IN ROLE {group}""")
+        self.replicate(source, target, f"{FULL} --map-role {old}={new}")
+        remedy = statements(self.command("cutover", source, target, "", 3))
+        self.assertIn(f'NOREPLICATION;\nREVOKE "{group}" FROM', remedy)
+        target.run(remedy)
+        self.cut_over(source, target)
+
     def test_mysql_accounts_get_their_grants_and_definitions(self) -> None:
         source, target = self.pair("mysql", "mysql")
         old, new = f"{source.name}_web", f"{target.name}_web"
@@ -184,6 +195,19 @@ class Access(CutoverTest):
             SELECT trigger_name, definer FROM information_schema.triggers WHERE trigger_schema = DATABASE()"""
         expected = source.run(query.format(old)).replace(source.name, target.name)
         self.assertCountEqual(target.run(query.format(new)).splitlines(), expected.splitlines())
+
+    def test_mysql_routines_keep_their_collation_and_a_shadowed_grant_is_not_copied(self) -> None:
+        source, target = self.pair("mysql", "mysql")
+        user = f"{source.name}_dev"
+        # The pattern also matches the databases of later tests.
+        self.addCleanup(source.run, f"DROP USER {user}")
+        source.run(f"""GRANT GRANT OPTION ON *.* TO admin; ALTER DATABASE COLLATE utf8mb4_bin; CREATE USER {user};
+            GRANT DELETE ON `{source.name}%`.* TO {user}; GRANT SELECT ON {source.name}.* TO {user};
+            CREATE DEFINER = admin FUNCTION same(a text, b text) RETURNS int DETERMINISTIC RETURN a = b""")
+        self.replicate(source, target, FULL)
+        self.cut_over(source, target)
+        granted = f"SELECT select_priv, delete_priv FROM mysql.db WHERE user = '{user}' AND DATABASE() LIKE db"
+        self.assertRegex(target.run(f"SELECT same('a', 'A'); {granted}"), r"^0\nY.N$")
 
     def freeze(self, engine: str) -> tuple[Schema, str, str]:
         """Cuts over after two users have lost their writes: the first for the pause, the second for good."""

@@ -143,6 +143,11 @@ class Definitions(CutoverTest):
         target.run("ALTER TABLE copy.x_c ADD CONSTRAINT low CHECK (id < 9)")
         self.assertEqual(self.listed(source, target), {"check constraint low of copy.x_c"})
 
+    def test_an_unlogged_table_is_compared_without_a_dump(self) -> None:
+        sql = "CREATE TABLE t (id int PRIMARY KEY); CREATE UNLOGGED TABLE s (id int PRIMARY KEY, n int NOT NULL UNIQUE)"
+        source, target = self.begin(f"{sql}; ALTER TABLE s ENABLE ROW LEVEL SECURITY", "--until-caught-up")
+        self.assertIn("row security of public.s is missing", self.command("cutover", source, target))
+
     def test_a_detached_partition_becomes_a_table(self) -> None:
         source, target = self.begin(VISITS + "INSERT INTO visit VALUES (1), (11)")
         source.run("ALTER TABLE visit DETACH PARTITION early")

@@ -30,7 +30,7 @@ const DATABASE: &str = "
             'provider locale ' || coalesce(to_jsonb(d) ->> 'datlocale', to_jsonb(d) ->> 'daticulocale')) AS locale,
         (SELECT json_object_agg(rolname, json_build_object('is_superuser', rolsuper, 'can_log_in', rolcanlogin,
             'inherits', rolinherit, 'bypasses_policies', rolbypassrls, 'creates_databases', rolcreatedb OR rolsuper,
-            'is_controlled', pg_has_role(r.oid, 'USAGE'),
+            'creates_roles', rolcreaterole, 'replicates', rolreplication, 'is_controlled', pg_has_role(r.oid, 'USAGE'),
             'groups', (SELECT json_agg(DISTINCT pg_get_userbyid(roleid)) FROM pg_auth_members m WHERE member = r.oid
                 AND NOT to_jsonb(m) @> '{\"inherit_option\": false, \"set_option\": false}'))) FROM pg_roles r) AS roles,
         (SELECT json_agg(json_build_object('role', CASE WHEN setrole <> 0 THEN pg_get_userbyid(setrole) END,
@@ -69,6 +69,8 @@ pub(super) struct Role {
     pub(super) inherits: bool,
     pub(super) bypasses_policies: bool,
     pub(super) creates_databases: bool,
+    pub(super) creates_roles: bool,
+    pub(super) replicates: bool,
     /// Whether the user in the URL has this role's rights.
     pub(super) is_controlled: bool,
     /// The roles of which this one is a member.

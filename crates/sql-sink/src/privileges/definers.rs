@@ -1,7 +1,8 @@
 //! Gives MySQL's views, routines and triggers the definers that they have in the source.
 //!
 //! The target's user creates them, so until the cut-over they run with that user's rights. MySQL
-//! cannot alter the definer of a routine or a trigger, so those are created again.
+//! cannot alter the definer of a routine or a trigger, so those are created again. So are those that
+//! have kept the database's former collation for their parameters and variables.
 
 use std::collections::BTreeSet;
 
@@ -9,18 +10,18 @@ use highwater_control::kind::Impact;
 use highwater_verify::{Database, Engine, Error};
 
 use super::mysql::Account;
-use super::{Fix, ROLE_MAP, RoleMap};
+use super::{Fix, Plan, ROLE_MAP, RoleMap};
 
 const ENGINE: Engine = Engine::MySql;
 
 /// A table's triggers are one group, because they fire in the order of their creation.
 const OBJECTS: [&str; 3] = [
-    "SELECT routine_type, routine_name, definer, CONCAT(LOWER(routine_type), ' ', routine_name)
+    "SELECT routine_type, routine_name, definer, CONCAT(LOWER(routine_type), ' ', routine_name), database_collation
      FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_type IN ('FUNCTION', 'PROCEDURE') ORDER BY 1, 2",
-    "SELECT 'VIEW', table_name, definer, CONCAT('view ', table_name) FROM information_schema.views
+    "SELECT 'VIEW', table_name, definer, CONCAT('view ', table_name), '' FROM information_schema.views
      WHERE table_schema = DATABASE() ORDER BY 2",
-    "SELECT 'TRIGGER', trigger_name, definer, CONCAT('the triggers of ', event_object_table) FROM information_schema.triggers
-     WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order, trigger_name",
+    "SELECT 'TRIGGER', trigger_name, definer, CONCAT('the triggers of ', event_object_table), database_collation
+     FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order, trigger_name",
 ];
 
 struct Defined {
@@ -28,26 +29,37 @@ struct Defined {
     name: String,
     definer: Account,
     group: String,
+    /// The collation that the database had when the object was created. Empty for a view.
+    collation: String,
 }
 
 async fn read(database: &mut Database) -> Result<Vec<Defined>, Error> {
     let mut objects = Vec::new();
     for sql in OBJECTS {
-        let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 4]>::try_from);
-        for [keyword, name, definer, group] in rows.filter(|row| !row[2].is_empty()) {
-            objects.push(Defined { keyword, name, definer: Account::parse(&definer), group });
+        let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 5]>::try_from);
+        for [keyword, name, definer, group, collation] in rows.filter(|row| !row[2].is_empty()) {
+            objects.push(Defined {
+                keyword,
+                name,
+                definer: Account::parse(&definer),
+                group,
+                collation,
+            });
         }
     }
     Ok(objects)
 }
 
-/// Compares the definers. `accounts` are the target's, if its user may list them.
-pub(super) async fn fixes(
+/// Compares the definers and collations. `accounts` are the target's, if its user may list them.
+/// `collation` is the target database's after the plan's earlier fixes.
+pub(super) async fn compare(
     source: &mut Database,
     target: &mut Database,
     roles: &RoleMap,
     accounts: Option<&BTreeSet<Account>>,
-) -> Result<Vec<Fix>, Error> {
+    collation: &str,
+    plan: &mut Plan,
+) -> Result<(), Error> {
     let (originals, copies) = (read(source).await?, read(target).await?);
     let login = Account::parse(&source.value("SELECT CURRENT_USER()").await?);
     let user = Account::parse(&target.value("SELECT CURRENT_USER()").await?);
@@ -56,12 +68,26 @@ pub(super) async fn fixes(
         let needed = ["ALL PRIVILEGES", "SUPER", "SET USER", "SET_USER_ID", "SET_ANY_DEFINER"];
         needed.iter().any(|name| privileges.contains(name))
     });
-    let wanted = |copy: &Defined| {
-        let own = originals.iter().find(|own| own.keyword == copy.keyword && own.name == copy.name);
-        own.map_or_else(|| copy.definer.clone(), |own| own.definer.mapped(roles))
+    let original = |copy: &Defined| {
+        originals.iter().find(|own| own.keyword == copy.keyword && own.name == copy.name)
     };
-    let mut fixes = Vec::new();
+    let wanted = |copy: &Defined| {
+        original(copy).map_or_else(|| copy.definer.clone(), |own| own.definer.mapped(roles))
+    };
     for group in copies.chunk_by(|first, second| first.group == second.group) {
+        let mut pairs = group.iter().filter_map(|copy| Some((original(copy)?, copy)));
+        if let Some((own, copy)) = pairs.find(|(own, copy)| own.collation != copy.collation) {
+            let name = format!("collation of {}", copy.group);
+            let what =
+                format!("is {} in the source, and {} in the target", own.collation, copy.collation);
+            let mut fix = Fix::manual(&name, what, Impact::Essential, Vec::new());
+            if own.collation == collation && group.iter().all(|copy| copy.definer == user) {
+                recreate(target, group, |copy| copy.definer.clone(), &mut fix).await?;
+                plan.fixes.push(fix);
+            } else {
+                plan.notes.push(fix.difference.text());
+            }
+        }
         let Some(copy) = group.iter().find(|copy| wanted(copy) != copy.definer) else { continue };
         let (definer, actual) = (wanted(copy), &copy.definer);
         // The rights of one administrator replace those of another.
@@ -77,16 +103,27 @@ pub(super) async fn fixes(
         );
         let exists = |copy: &Defined| accounts.is_some_and(|all| all.contains(&wanted(copy)));
         if may_choose && *actual == user && group.iter().all(exists) {
-            for copy in group {
-                let sql = format!("SHOW CREATE {} {}", copy.keyword, ENGINE.quoted(&copy.name));
-                let shown = target.rows(&sql).await?.concat();
-                fix.statements.extend(recreation(copy, &shown, &wanted(copy)));
-                fix.fallback.extend(recreation(copy, &shown, &copy.definer));
-            }
+            recreate(target, group, wanted, &mut fix).await?;
         }
-        fixes.push(fix);
+        plan.fixes.push(fix);
     }
-    Ok(fixes)
+    Ok(())
+}
+
+/// Adds to `fix` the statements that create the objects of `group` again.
+async fn recreate(
+    target: &mut Database,
+    group: &[Defined],
+    definer: impl Fn(&Defined) -> Account,
+    fix: &mut Fix,
+) -> Result<(), Error> {
+    for copy in group {
+        let sql = format!("SHOW CREATE {} {}", copy.keyword, ENGINE.quoted(&copy.name));
+        let shown = target.rows(&sql).await?.concat();
+        fix.statements.extend(recreation(copy, &shown, &definer(copy)));
+        fix.fallback.extend(recreation(copy, &shown, &copy.definer));
+    }
+    Ok(())
 }
 
 /// Returns the statements that create an object again, from its row of `SHOW CREATE`.

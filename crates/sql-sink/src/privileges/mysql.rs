@@ -3,6 +3,7 @@
 //! A new table has no grants, so each one that only the target has is somebody's own. It is reported
 //! and never revoked.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_control::kind::Impact;
@@ -200,12 +201,19 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
     };
     for sql in GRANTS {
         let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 6]>::try_from);
+        // The server applies only the most specific of an account's patterns that match.
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_by_key(|[_, _, name, ..]| Reverse((literal_start(name), *name == catalog.name)));
         for [grantee, keyword, name, column, privileges, option] in rows {
             let account = Account::parse(&grantee);
             let level = match keyword.as_str() {
                 "server" => Level::Server,
                 "database" => {
-                    catalog.patterns.insert(account.clone(), name);
+                    if *catalog.patterns.entry(account.clone()).or_insert_with(|| name.clone())
+                        != name
+                    {
+                        continue;
+                    }
                     Level::Database
                 }
                 _ => Level::Object { keyword, name },
@@ -242,6 +250,11 @@ async fn read_all(database: &mut Database) -> Result<Catalog, Error> {
     Ok(catalog)
 }
 
+/// Returns the length of a database's pattern before its first wildcard, or the maximum without one.
+fn literal_start(pattern: &str) -> usize {
+    pattern.replace(r"\_", "x").replace(r"\%", "x").find(['_', '%']).unwrap_or(usize::MAX)
+}
+
 async fn account_pairs(
     database: &mut Database,
     selection: &str,
@@ -257,12 +270,12 @@ pub(super) async fn plan(
     scope: &Scope,
 ) -> Result<Plan, Error> {
     let mut plan = Plan::default();
-    compare_settings(source, target, scope, &mut plan).await?;
+    let collation = compare_settings(source, target, scope, &mut plan).await?;
     let original = read(source).await?.map(|catalog| catalog.restored(scope));
     let copy = read(target).await?;
     let accounts = copy.as_ref().map(|copy| &copy.accounts);
     // Replacing a routine drops its grants, so they follow.
-    plan.fixes.extend(definers::fixes(source, target, &scope.roles, accounts).await?);
+    definers::compare(source, target, &scope.roles, accounts, &collation, &mut plan).await?;
     if let (Some(source), Some(target)) = (&original, &copy) {
         plan.fixes.extend(compare(source, target, scope));
         return Ok(plan);
@@ -280,15 +293,17 @@ pub(super) async fn plan(
     Ok(plan)
 }
 
+/// Returns the collation that the target database has after the fixes.
 async fn compare_settings(
     source: &mut Database,
     target: &mut Database,
     scope: &Scope,
     plan: &mut Plan,
-) -> Result<(), Error> {
+) -> Result<String, Error> {
     let zone = "IF(@@GLOBAL.time_zone = 'SYSTEM', @@system_time_zone, @@GLOBAL.time_zone)";
     let collation =
         "default_collation_name FROM information_schema.schemata WHERE schema_name = DATABASE()";
+    let mut final_collation = target.value(&format!("SELECT {collation}")).await?;
     for (name, expression) in [
         ("sql_mode", "@@GLOBAL.sql_mode"),
         ("time_zone", zone),
@@ -307,11 +322,14 @@ async fn compare_settings(
             let sql = format!("ALTER DATABASE {} COLLATE {quoted};", ENGINE.quoted(&target.name));
             let fix = Fix::manual(&label, what, Impact::Minor, vec![sql]);
             plan.fixes.push(fix.automatic_if(!scope.is_shared()));
+            if !scope.is_shared() {
+                final_collation = wanted;
+            }
         } else {
             plan.notes.push(format!("{label} {what}"));
         }
     }
-    Ok(())
+    Ok(final_collation)
 }
 
 /// Returns the source's grants on what is copied, with the target's names.

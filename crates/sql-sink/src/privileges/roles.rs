@@ -11,6 +11,10 @@ use super::{Fix, ROLE_MAP, RoleMap, Scope};
 /// The predefined roles whose members need no grant.
 const ALL_DATA: [&str; 2] = ["pg_read_all_data", "pg_write_all_data"];
 
+/// The predefined roles whose members can reach the data through the server's files.
+const SERVER_ACCESS: [&str; 3] =
+    ["pg_read_server_files", "pg_write_server_files", "pg_execute_server_program"];
+
 /// Returns a grantee as SQL.
 pub(super) fn quoted(role: &str) -> String {
     if role.is_empty() { "PUBLIC".to_owned() } else { Engine::Postgres.quoted(role) }
@@ -144,10 +148,14 @@ impl<'a> Roles<'a> {
             fixes.push(Fix::manual(&format!("role {subject}"), what, Impact::Essential, sql));
         }
         let names: BTreeSet<_> = involved.all.iter().map(|name| self.mapped(name)).collect();
+        let privileged = involved.all.iter().filter(|name| bypasses_grants(self.source, name));
+        let privileged: BTreeSet<_> = privileged.map(|name| self.mapped(name)).collect();
         for (member, role) in &self.target.roles {
             let is_surplus = |group: &&String| {
                 let group = group.as_str();
-                (names.contains(group) || names.contains(&**member) && ALL_DATA.contains(&group))
+                let opens_all = ALL_DATA.contains(&group)
+                    || !privileged.contains(&**member) && bypasses_grants(self.target, group);
+                (names.contains(group) || names.contains(&**member) && opens_all)
                     && !wanted.contains(&(member.as_str(), group))
                     && !role.is_superuser
                     && *member != self.target.user
@@ -194,17 +202,31 @@ impl<'a> Roles<'a> {
         let pairs = attributes(role).into_iter().zip(attributes(copy));
         let differing = pairs.filter(|(own, other)| own != other && *own != "NOLOGIN");
         let mut wanted: Vec<_> = differing.map(|(own, _)| own).collect();
-        wanted.extend(copy.is_superuser.then_some("NOSUPERUSER"));
+        let surplus = [
+            copy.is_superuser.then_some("NOSUPERUSER"),
+            (copy.creates_roles && !role.creates_roles).then_some("NOCREATEROLE"),
+            (copy.replicates && !role.replicates).then_some("NOREPLICATION"),
+        ];
+        wanted.extend(surplus.iter().flatten());
         if !role.is_superuser && !wanted.is_empty() {
             let wanted = wanted.join(" ");
             let what = format!("has {wanted} only in the source");
             let sql = format!("ALTER ROLE {} {wanted};", quoted(new));
-            let is_more_open =
-                copy.is_superuser || copy.bypasses_policies && !role.bypasses_policies;
+            let is_more_open = surplus.iter().any(Option::is_some)
+                || copy.bypasses_policies && !role.bypasses_policies;
             return Some(Fix { is_more_open, ..fix(what, false, sql) });
         }
         None
     }
+}
+
+/// Returns true if a role, or one of its groups, reaches data without a grant. Memberships have no cycles.
+fn bypasses_grants(catalog: &Catalog, name: &str) -> bool {
+    ALL_DATA.contains(&name)
+        || SERVER_ACCESS.contains(&name)
+        || catalog.roles.get(name).is_some_and(|role| {
+            role.is_superuser || role.groups.iter().any(|group| bypasses_grants(catalog, group))
+        })
 }
 
 pub(super) fn is_superuser(catalog: &Catalog, name: &str) -> bool {

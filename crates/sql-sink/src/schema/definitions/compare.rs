@@ -51,17 +51,20 @@ fn columns_by_table(items: &[Item]) -> BTreeMap<&TableName, Vec<&Item>> {
 }
 
 impl Survey {
-    /// Keeps the source's items that the target should have, under the names of the copies.
+    /// Keeps the source's items that the target should have, under the names of the copies. The target
+    /// must have been read.
     pub(super) fn select(
         &mut self,
         mut source: Inventory,
         is_hidden: impl Fn(&TableName, &str) -> bool,
     ) {
         let names = &self.extent.names;
-        // Otherwise the cut-over creates such a table with only its visible columns and its key.
-        let has_unlogged = self.copies_all();
-        let unlogged = source.items.iter().filter(|item| item.is_unlogged && !has_unlogged);
-        let unlogged: BTreeSet<_> = unlogged.filter_map(|item| item.relation.clone()).collect();
+        // Without a dump, an unlogged table is compared once the operator or the cut-over has created it.
+        let existing: BTreeSet<_> =
+            self.target.items.iter().filter_map(|it| it.root.as_ref()).collect();
+        let unlogged = source.items.iter().filter(|item| item.is_unlogged && !self.copies_all());
+        let mut unlogged: BTreeSet<_> = unlogged.filter_map(|item| item.relation.clone()).collect();
+        unlogged.retain(|name| names.get(name).is_none_or(|copy| !existing.contains(copy)));
         for mut item in std::mem::take(&mut source.items) {
             let is_excluded = item.root.as_ref().is_some_and(|root| {
                 !names.contains_key(root)

@@ -37,8 +37,8 @@ impl Pass {
         let mut survey = Survey::new(target.engine(), extent, runner.store().records().await?);
         let inventory = survey.read(source, &survey.extent.names, &survey.extent.roles).await?;
         survey.ledger.copies_all = copies_all && !survey.is_relocated();
-        survey.select(inventory, |_, _| false);
         survey.read_target(&mut target).await?;
+        survey.select(inventory, |_, _| false);
         survey.ledger.claim(&survey.source.items, &survey.target.items);
         runner.store().set_ledger(&survey.ledger).await?;
         Ok(Self { survey, target, repaired: BTreeSet::new(), failures: Vec::new() })

@@ -141,7 +141,7 @@ pub(crate) async fn differences(
     }
     let mut survey = Survey::new(engine, extent, Records::parse(rows));
     let inventory = survey.read(&mut source, &survey.extent.names, &survey.extent.roles).await?;
-    survey.select(inventory, is_hidden);
     survey.read_target(&mut target).await?;
+    survey.select(inventory, is_hidden);
     Ok(survey.differences(writer.is_none_or(|writer| writer.is_finished)))
 }
