@@ -334,6 +334,19 @@ pub trait SinkContext: Send + Sync {
         Ok(None)
     }
 
+    /// Reads a stamp of each table from the database behind `topic`, by the table's name. The stamp
+    /// changes with each migration that the source notices only later. Returns `None` if the worker
+    /// has no such source.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    async fn table_stamps(
+        &self,
+        _topic: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, ConnectorError> {
+        Ok(None)
+    }
+
     /// Asks the source connector that writes `topic` to read a table again, for this sink only. The
     /// request is ignored unless [`SourceBarrier::replaces_rows`] holds and the table is idle.
     ///

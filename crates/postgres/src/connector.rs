@@ -165,6 +165,11 @@ impl SourceConnector for PostgresConnector {
         if name == highwater_cdc::rules::CATALOG_REPORT {
             return old_values::rule_catalog(&Settings::new(config)?).await.map(Some);
         }
+        if name == highwater_cdc::schema::STAMPS_REPORT {
+            let settings = Settings::new(config)?;
+            let catalog = Catalog::connect(&settings.login).await?;
+            return catalog.stamps(&settings).await.map(Some);
+        }
         if name != "snapshot" && name != highwater_cdc::baseline::REPORT {
             return Ok(None);
         }

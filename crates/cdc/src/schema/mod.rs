@@ -26,6 +26,9 @@ pub(crate) use table::{ConnectSchemas, JsonLayout};
 /// with known bounds is removed.
 pub const FOLLOW_IDS_KEY: &str = "consumers.follow.ids";
 
+/// The name of a source's report for [`highwater_connector::SinkContext::table_stamps`].
+pub const STAMPS_REPORT: &str = "table-stamps";
+
 /// The error code that tells consumers that some of a table's changes were skipped, and that a new
 /// snapshot replaces them. It appears in a gap record.
 pub const CHANGES_REPLACED: &str = "CHANGES_REPLACED";

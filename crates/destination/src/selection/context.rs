@@ -1,5 +1,6 @@
 //! Shows a sink only the selected parts of the table descriptions.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -30,6 +31,10 @@ impl SinkContext for NarrowedContext {
 
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>> {
         self.inner.source_barrier(topic).await
+    }
+
+    async fn table_stamps(&self, topic: &str) -> Result<Option<BTreeMap<String, String>>> {
+        self.inner.table_stamps(topic).await
     }
 
     async fn request_repair(&self, topic: &str, table: &str) -> Result<()> {

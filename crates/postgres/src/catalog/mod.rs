@@ -9,6 +9,7 @@ pub(crate) mod pages;
 pub(crate) mod relation;
 pub(crate) mod rows;
 pub(crate) mod server;
+mod stamps;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};

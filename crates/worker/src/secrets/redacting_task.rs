@@ -1,6 +1,7 @@
 //! Wraps tasks so that their errors and status texts contain no secrets, whether they go to
 //! statuses, log lines or dead-letter headers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -221,6 +222,13 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
 
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
         self.inner.source_barrier(topic).await
+    }
+
+    async fn table_stamps(
+        &self,
+        topic: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, ConnectorError> {
+        self.inner.table_stamps(topic).await
     }
 
     async fn request_repair(&self, topic: &str, table: &str) -> Result<(), ConnectorError> {

@@ -55,6 +55,12 @@ pub(crate) trait SourceRequests {
     /// Waits for a barrier. Returns `None` if no source writes the trail.
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError>;
 
+    /// Reads the stamps of the source's tables. Returns `None` if it has none.
+    async fn table_stamps(
+        &self,
+        topic: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, ConnectorError>;
+
     /// Requests a read of a whole table for one sink.
     async fn repair_for(&self, sink: &str, topic: &str, table: &str) -> Result<(), ConnectorError>;
 }

@@ -1,10 +1,12 @@
 //! Barriers and repairs that a sink requests from the source of its trail.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{self, ReadState, SourceTables};
 use highwater_cdc::repair::Repair;
+use highwater_cdc::schema::STAMPS_REPORT;
 use highwater_connector::{ConnectorError, ErrorKind, SourceBarrier};
 use highwater_kafka::OffsetSpec;
 use tokio::time::{Instant, sleep};
@@ -96,6 +98,18 @@ impl SourceRequests for Herder {
         barrier.stale_tables = report.tables_in(ReadState::Stale).cloned().collect();
         barrier.replaces_rows = report.replaces_rows;
         Ok(Some(barrier))
+    }
+
+    async fn table_stamps(
+        &self,
+        topic: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, ConnectorError> {
+        let Some(source) = self.source_writing(topic) else { return Ok(None) };
+        match Box::pin(self.unredacted_report(&source.name, STAMPS_REPORT)).await {
+            Ok((_, json)) => Ok(serde_json::from_value(json).ok()),
+            Err(Refusal::Unknown(..)) => Ok(None),
+            Err(refusal) => Err(failure(refusal)),
+        }
     }
 
     async fn repair_for(&self, sink: &str, topic: &str, table: &str) -> Result<(), ConnectorError> {

@@ -1,14 +1,15 @@
 //! The services that a sink can call from any thread: rewinds, early commits, and reports of
 //! records that it cannot deliver.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, Config, ConnectorError, LogRecord, Receipt, SideTopics, SinkContext, SinkOffsets,
-    SinkRecord, SourceBarrier, TableDescription, TopicPartition,
+    Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, SideTopics, SinkContext,
+    SinkOffsets, SinkRecord, SourceBarrier, TableDescription, TopicPartition,
 };
 use highwater_kafka::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};
@@ -17,6 +18,7 @@ use super::offset_tracker::SinkOffsetTracker;
 use super::reporter::Reporter;
 use crate::config::{ErrorTolerance, Stage, ToleranceDecision, WorkerConfig, or_tolerated};
 use crate::plan::SinkPipeline;
+use crate::status::NOT_RUNNING;
 use crate::storage::{Cluster, OffsetTopics, log_error};
 use crate::task::SinkBaselines;
 use crate::task::dead_letters::{Cause, DeadLetters};
@@ -207,6 +209,18 @@ impl SinkContext for WorkerSinkContext {
             return std::future::pending().await;
         };
         herder.source_barrier(topic).await
+    }
+
+    async fn table_stamps(
+        &self,
+        topic: &str,
+    ) -> Result<Option<BTreeMap<String, String>>, ConnectorError> {
+        match self.herder.get().and_then(Weak::upgrade) {
+            Some(herder) => herder.table_stamps(topic).await,
+            None => {
+                Err(ConnectorError::again(NOT_RUNNING, ErrorKind::Source, "the server is stopping"))
+            }
+        }
     }
 
     async fn request_repair(&self, topic: &str, table: &str) -> Result<(), ConnectorError> {
