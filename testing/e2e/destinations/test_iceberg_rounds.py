@@ -206,3 +206,24 @@ class Rounds(destination_test.IcebergDestination):
         self.shows("t", "1 a", "2 b")
         self.has("bag", "a", "later")
         self.has_no_warning()
+
+    def test_an_exclusion_reaches_stopped_held_and_idle_tables(self):
+        for table in ("stopped", "held", "idle"):
+            self.trail.describe(table, "*id integer, day date, card text")
+            self.trail.insert(table, id=1, day=None, card="secret")
+        settings = {"iceberg.failure.scope": "table"}
+        self.create(settings)
+        self.settle()
+        self.trail.snapshot("held", {"id": 2, "day": None, "card": "secret"}, ends=False)
+        self.settle()
+        self.trail.insert("stopped", id=2, day="infinity", card="secret")
+        self.warns("public.stopped is stopped")
+        settings["column.exclude.list"] = r".*\.card"
+        self.restart(settings)
+        for table in ("stopped", "held", "idle"):
+            self.wait(f"{table} hides it", lambda table=table: self.rows(table) == [{"id": 1, "day": None}])
+        self.trail.write("snapshot_end", "held")
+        self.restart(settings | {"iceberg.unfit.values": "null"})
+        self.shows("stopped", "1 None", "2 None")
+        self.has("held", "2 None")
+        self.has_no_warning()

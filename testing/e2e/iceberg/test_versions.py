@@ -1,10 +1,11 @@
 """What readers see during migrations, and the changes that the source does not log."""
 
 # suite: part=iceberg/changes
-# suite: part=iceberg/changes-long only=.Long. full
+# suite: part=iceberg/changes-long only=.Long.,.LargeCascades. full
 # suite: part=iceberg/generated only=.Generated. postgres=18 full
 
 import json
+import shutil
 import subprocess
 from datetime import datetime
 from decimal import Decimal
@@ -39,6 +40,32 @@ class Migrations(LakeTest):
             self.assertGreater(datetime.fromisoformat(until), began)
         self.assert_mirrored()
 
+    def test_statements_without_a_trace_in_the_stream_are_published_whole(self):
+        self.sql("""CREATE TYPE mood AS ENUM ('old'); CREATE DOMAIN moods AS mood[];
+            CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'old');
+            CREATE TABLE b (id int PRIMARY KEY, v moods); INSERT INTO b VALUES (1, '{old}');
+            CREATE TABLE c (id int PRIMARY KEY, v text) PARTITION BY LIST (id);
+            CREATE TABLE c1 PARTITION OF c DEFAULT; INSERT INTO c VALUES (1, 'old')""")
+        self.replicate("--set=slot.watch.interval.ms=3600000")
+        self.sql("""ALTER TABLE a ALTER v TYPE text USING 'new'; INSERT INTO a VALUES (2, 'new');
+            ALTER TYPE mood RENAME VALUE 'old' TO 'new'; INSERT INTO b VALUES (2, '{new}');
+            TRUNCATE c1; INSERT INTO c VALUES (2, 'new')""")
+        wait_until("all are published", lambda: all(2 in self.column(name, "id") for name in "abc"), every=1)
+        for name in "abc":
+            for version in readers.versions(self.table(name)):
+                self.assertLessEqual(len({row["v"] for row in version["rows"]}), 1, name)
+
+    def test_renamed_tables_and_columns_are_not_read_again(self):
+        self.sql("""CREATE TABLE a (id int PRIMARY KEY, x text, y text); INSERT INTO a VALUES (1, 'x', 'y');
+            CREATE TABLE b (day date PRIMARY KEY); INSERT INTO b VALUES ('2024-01-02')""")
+        self.replicate()
+        self.sql("""INSERT INTO a VALUES (2, 'x', 'y'); BEGIN; ALTER TABLE a RENAME TO c;
+            ALTER TABLE c RENAME x TO z; ALTER TABLE c RENAME y TO x; COMMIT""")
+        self.assert_mirrored()
+        self.sql("BEGIN; ALTER TABLE b RENAME TO a; ALTER TABLE c RENAME TO b; ALTER TABLE a RENAME TO c; COMMIT")
+        self.assert_mirrored()
+        self.assertEqual(self.cli(["topic", "read", self.name]).count("snapshot_begin"), 2)
+
 
 class Cascades(LakeTest):
     engine = "mysql"
@@ -65,6 +92,20 @@ class Cascades(LakeTest):
         self.replicate()
         self.sql("DELETE FROM a WHERE id = 'abc'")
         wait_until("both children are gone", lambda: self.column("b", "id") == [3], every=0.5)
+
+
+class LargeCascades(LakeTest):
+    engine = "mysql"
+
+    def test_children_that_exceed_one_search_need_no_second_read(self):
+        # A row without a key is read whole.
+        self.sql("""CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2);
+            CREATE TABLE b (a int, note mediumtext, FOREIGN KEY (a) REFERENCES a (id) ON DELETE CASCADE);
+            INSERT INTO b VALUES (2, ''); INSERT INTO b SELECT 1, repeat(md5(seq), 9000) FROM seq_1_to_70""")
+        self.replicate()
+        self.sql("DELETE FROM a WHERE id = 1")
+        self.assert_mirrored()
+        self.assertEqual(self.cli(["topic", "read", self.name]).count("snapshot_begin"), 2)
 
 
 class Generated(LakeTest):
@@ -95,6 +136,57 @@ class Long(LakeTest):
         self.assertEqual(self.column("t", "n"), [0.25, 1, 999, 4000.5])
         self.verify()
 
+    def test_a_rollback_is_reported_and_repaired(self):
+        self.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
+        self.replicate()
+        earlier = json.loads(self.metadata_file("t").read_text())["current-snapshot-id"]
+        self.sql("UPDATE t SET n = 1")
+        self.replicate()
+        self.stop_sink()
+        metadata = json.loads(self.metadata_file("t").read_text())
+        metadata["current-snapshot-id"] = metadata["refs"]["main"]["snapshot-id"] = earlier
+        self.metadata_file("t").write_text(json.dumps(metadata))
+        self.cli(["connector", "resume", self.sink])
+        wait_until("it is reported", lambda: "another writer" in self.fact("warnings"))
+        self.assertEqual(self.column("t", "n"), [0])
+        self.cli(["pipeline", "repair", self.name, "--yes", "--recheck=0s"])
+        self.assertEqual(self.column("t", "n"), [1])
+        wait_until("the warning ends", lambda: not self.fact("warnings"))
+
+    def test_a_dropped_partition_column_is_replaced_by_a_new_one(self):
+        self.sql("CREATE TABLE t (id int PRIMARY KEY, old int); CREATE TABLE u (id int PRIMARY KEY)")
+        key = "iceberg.table.public.t.partition.by"
+        self.replicate(f"--sink-set={key}=old")
+        self.sql("""BEGIN; INSERT INTO t VALUES (1, 1); ALTER TABLE t DROP old, ADD new int;
+            INSERT INTO t VALUES (2, 2); COMMIT""")
+        self.assertIn(key, self.replicate(code=1))
+        self.stop_sink()
+        shutil.rmtree(self.table("t"))
+        self.replicate(f"--sink-set={key}=new")
+        self.assert_mirrored()
+        self.assertEqual(readers.planned_files(self.table("t"), "new = 2"), 1)
+
+    def test_the_rows_of_a_dropped_partition_leave_a_renamed_table(self):
+        self.sql("""CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id);
+            CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1); CREATE TABLE p2 PARTITION OF p FOR VALUES IN (2, 3);
+            INSERT INTO p VALUES (1), (2)""")
+        self.replicate()
+        self.sql("BEGIN; DROP TABLE p1; ALTER TABLE p RENAME TO q; INSERT INTO q VALUES (3); COMMIT")
+        wait_until("it has rows", lambda: "q" in self.lake.tables("public") and self.column("q", "id"), every=0.5)
+        self.assertEqual(self.column("q", "id"), [2, 3])
+
+    def test_a_table_that_was_missing_for_a_while_recovers(self):
+        self.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+        self.replicate()
+        self.table("t").rename(self.table("away"))
+        wait_until("it is reported", lambda: "was dropped or replaced in" in self.fact("warnings"))
+        self.table("away").rename(self.table("t"))
+        wait_until("it is read again", lambda: self.fact("rows_written") == "1" and not self.fact("warnings"))
+
+    def metadata_file(self, table):
+        folder = self.table(table) / "metadata"
+        return folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json"
+
     def test_a_disk_that_old_snapshots_have_filled_recovers(self):
         if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "lake", self.lake.folder], check=False).returncode:
             self.skipTest("this user cannot mount a small disk")
@@ -110,8 +202,7 @@ class Long(LakeTest):
         self.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
         self.replicate("--sink-set=iceberg.commit.interval.ms=3600000")
         self.cli(["pipeline", "verify", self.name])
-        folder = self.table("t") / "metadata"
-        file = folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json"
+        file = self.metadata_file("t")
         listed = json.loads(file.read_text())["snapshots"][-1]["manifest-list"].removeprefix("file://")
         outside = self.server.folder / "outside.avro"
         outside.hardlink_to(listed)

@@ -97,10 +97,7 @@ class Replication:
                 target, allows_extra_columns = oracle.without_leftovers(source, target), True
         if found := compare.differences(source, target, excluded, allows_extra_columns):
             raise Mismatch(found)
-        self.assert_right_versions()
-
-    def assert_right_versions(self) -> None:
-        if self.states and self.reads_versions and isinstance(self.target, Lake):
+        if self.states and isinstance(self.target, Lake):
             found = list(lake_contents.wrong_versions(self.target, default_schema(self.source), self.states))
             if found:
                 raise Mismatch(found)

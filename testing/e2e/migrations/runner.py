@@ -14,9 +14,6 @@ from testing.e2e.migrations.statements import preparation
 CHECK_INTERVALS_MS = {"frequent": 100, "rare": 3_600_000}
 # Usually enough for a running pipeline to read the statements so far. No result depends on that.
 WAIT_SECONDS = 0.4
-# PostgreSQL's stream has no trace of these steps, or of partitions that come and go. Until the source's next check, a
-# lake publishes later changes beside the old values, so its versions are read only up to the first such step.
-UNANNOUNCED = ("rewrite", "rename_label", "create_partitioned")
 
 
 @dataclass
@@ -53,9 +50,6 @@ class Run:
                 model, sql = applied(self.model, step)
             except Inapplicable:
                 return
-            if model.is_postgres and step.startswith(UNANNOUNCED):
-                self.pipeline.assert_right_versions()
-                self.pipeline.reads_versions = False
             if self.execute(sql):
                 self.model = model
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::schema::FOLLOW_IDS_KEY;
 use highwater_control::connector::{is_history, is_set};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
@@ -17,7 +18,7 @@ use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::qualified;
 use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
-use highwater_control::text::{plain, segment, shell_word};
+use highwater_control::text::{items, plain, segment, shell_word};
 use highwater_verify::{Database, Engine, Listed, TableName};
 use http::Method;
 use rustix::fs::{Access, access};
@@ -54,6 +55,27 @@ async fn is_stored(api: &dyn Server, sink: &Value) -> Result<bool, CommandError>
     let class = segment(sink["connector.class"].as_str().unwrap_or(CLASS));
     let path = format!("/connector-plugins/{class}/config/validate?compare=true");
     Ok(api.call(Method::PUT, &path, Some(sink)).await?["highwater"]["unchanged"] == true)
+}
+
+/// Decides whether the source reads a renamed table again, which only a history table needs.
+async fn rename_settings(
+    api: &dyn Server,
+    draft: &Draft,
+) -> Result<Map<String, Value>, CommandError> {
+    let stored = draft.stored_sink.as_ref().and_then(Value::as_object).cloned();
+    if is_history(
+        &stored.into_iter().flatten().chain(draft.options.sink_settings.clone()).collect(),
+    ) {
+        return draft.settings_for_names();
+    }
+    // An existing source may have other consumers.
+    if draft.stored_source.is_some() || draft.source_given.contains_key(FOLLOW_IDS_KEY) {
+        return Ok(Map::new());
+    }
+    let class = segment(&plain(&draft.source_config["connector.class"]));
+    let keys = api.get(&format!("/connector-plugins/{class}/config")).await?;
+    let is_known = items(&keys).iter().any(|key| key["name"] == FOLLOW_IDS_KEY);
+    Ok(Map::from_iter(is_known.then(|| (FOLLOW_IDS_KEY.to_owned(), "true".into()))))
 }
 
 pub(super) struct IcebergTarget {
@@ -102,10 +124,10 @@ impl Target for IcebergTarget {
 
     async fn source_settings(
         &mut self,
-        _api: &dyn Server,
+        api: &dyn Server,
         draft: &Draft,
     ) -> Result<Map<String, Value>, CommandError> {
-        let mut settings = draft.settings_for_names()?;
+        let mut settings = rename_settings(api, draft).await?;
         let new_source = draft.source.as_ref().filter(|_| draft.stored_source.is_none());
         if let Some(source) = new_source.filter(|source| source.engine == Engine::Postgres) {
             let mut wanted = vec![VIA_ROOT];

@@ -146,6 +146,7 @@ impl Settings {
         }
         let age = |key| (config.int(key) >= 0).then(|| config.millis(key));
         let is_history = config.text(WRITE_MODE) == "history";
+        let isolates_tables = config.text(FAILURE_SCOPE) == "table";
         let memory_bytes = config.int(MEMORY) as usize;
         Ok(Self {
             connector: config.connector().to_owned(),
@@ -154,7 +155,7 @@ impl Settings {
             is_history,
             choices: Choices::read(config)?,
             lowers_names: config.text(NAME_MAPPING) == "lower",
-            isolates_tables: config.text(FAILURE_SCOPE) == "table",
+            isolates_tables,
             interval: match config.int(INTERVAL) {
                 0.. => config.millis(INTERVAL),
                 _ => Duration::from_secs(if target.is_local() { 10 } else { 60 }),
@@ -169,6 +170,8 @@ impl Settings {
             placeholder: config.text(PLACEHOLDER).to_owned(),
             table_options: TableOptions {
                 rewrite_files: config.text(DELETE_MODE) == "rewrite",
+                // No repair restores the entries of a history.
+                accepts_rollback: isolates_tables && !is_history,
                 target_file_bytes: config.int(FILE_BYTES) as u64,
                 buffer_bytes: memory_bytes / 2,
                 retention: Retention {

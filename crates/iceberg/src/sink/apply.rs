@@ -6,6 +6,7 @@ mod cascade;
 mod ddl;
 mod excluded;
 pub(super) mod inquiry;
+mod rename;
 pub(super) mod servicenow;
 
 use std::collections::BTreeMap;
@@ -19,15 +20,18 @@ use highwater_connector::{
     ConnectorError, Dialect, LogRecord, NO_CASCADE_HEADER, SinkContext, SinkRecord,
     TableDescription, TableKey, schema_topic,
 };
+use highwater_destination::Reporter;
 use tokio::runtime::Handle;
 
 use self::cascade::{ParentRow, Waiting};
 use self::inquiry::Inquiry;
+use self::rename::FormerCopy;
 use super::checkpoint::Defect;
 use super::errors::{Result, bad_record};
 use super::lake::Lake;
 use super::layout::{Layout, Rows};
 use super::mirror::Mirror;
+use crate::error::REJECTED;
 use crate::table::SnapshotEnd;
 
 pub(super) struct Applier {
@@ -39,6 +43,9 @@ pub(super) struct Applier {
     layouts: BTreeMap<String, Arc<Layout>>,
     waiting: Option<Waiting>,
     inquiry: Inquiry,
+    /// The rows of the tables whose names others have taken in the current migration, by table id.
+    displaced: BTreeMap<String, FormerCopy>,
+    reporter: Reporter,
 }
 
 /// A record, its decoded form, and the qualified name of the table that it affects.
@@ -58,7 +65,12 @@ impl Change<'_> {
 }
 
 impl Applier {
-    pub(super) fn new(lake: Lake, context: Arc<dyn SinkContext>, runtime: Handle) -> Self {
+    pub(super) fn new(
+        lake: Lake,
+        context: Arc<dyn SinkContext>,
+        runtime: Handle,
+        reporter: Reporter,
+    ) -> Self {
         Self {
             lake,
             context,
@@ -67,12 +79,15 @@ impl Applier {
             layouts: BTreeMap::new(),
             waiting: None,
             inquiry: Inquiry::default(),
+            displaced: BTreeMap::new(),
+            reporter,
         }
     }
 
     pub(super) fn forget_descriptions(&mut self) {
         self.descriptions = Descriptions::default();
         self.layouts.clear();
+        self.displaced.clear();
     }
 
     pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {
@@ -188,7 +203,11 @@ impl Applier {
             .ok_or_else(|| bad_record("the schema topic describes no columns for it"))?;
         let layout = Arc::new(Layout::new(description, change.dialect(), has_row_id));
         self.note_late_start(change);
+        let has_moved = self.has_moved_unannounced(change, &layout);
         self.register(change, &layout)?;
+        if has_moved {
+            self.note_unfilled(change)?;
+        }
         if let Some(root) = layout.description.identity.parents.last() {
             self.layouts.remove(&root.table);
             self.lake.split(root)?;
@@ -215,7 +234,18 @@ impl Applier {
             self.lake.discard(change.table)?;
             self.lake.state.ledger.entry(change.table).note(Defect::Lost, change.record.offset);
         }
-        self.lake.open(change.table, Some(layout))?;
+        if let Err(error) = self.lake.open(change.table, Some(layout)) {
+            // Those records can also lack a newly chosen partition column. The snapshot replaces them.
+            let entry = self.lake.state.ledger.entry(change.table);
+            let awaits_snapshot = entry.defects.contains_key(&Defect::Lost)
+                && self.lake.settings.choices.tables.contains_key(change.table)
+                && entry.snapshot_from.is_none()
+                && change.event.operation != Operation::SnapshotBegin
+                && !self.lake.settings.is_history;
+            if error.code != REJECTED || !awaits_snapshot {
+                return Err(error);
+            }
+        }
         if self.lake.mirrors.get(change.table).is_some_and(|it| it.checkpoint.doubt == Some(-1)) {
             // Only a barrier after the table's first record covers its first snapshot.
             self.doubt(change)?;
@@ -297,11 +327,19 @@ impl Applier {
 
     fn begin_snapshot(&mut self, change: Change<'_>) -> Result<()> {
         self.open_for_mark(change)?;
-        self.lake.state.ledger.entry(change.table).snapshot_from = Some(change.record.offset);
+        let entry = self.lake.state.ledger.entry(change.table);
+        entry.snapshot_from = Some(change.record.offset);
+        // The snapshot can remove only those rows of another writer that the sink knows.
+        if let Some(mirror) =
+            self.lake.mirrors.get_mut(change.table).filter(|it| !it.checkpoint.is_copying)
+        {
+            mirror.writer.refresh()?;
+            mirror.note_incidents(entry, change.record.offset - 1);
+        }
         let Some(mirror) = self.admit(change, None)? else { return Ok(()) };
-        mirror.read_time_us = change.event.commit_time_us();
+        mirror.checkpoint.read_time_us = change.event.commit_time_us();
         // A first copy ends with this snapshot, while a barrier would wait for all tables.
-        if mirror.checkpoint.is_copying {
+        if mirror.checkpoint.is_copying && !mirror.checkpoint.needs_barrier {
             mirror.checkpoint.doubt = None;
         }
         if mirror.checkpoint.is_history {
@@ -331,7 +369,10 @@ impl Applier {
             mirror.writer.cancel_snapshot()?;
         } else if matches!(mirror.writer.end_snapshot()?, SnapshotEnd::KeysLost) {
             entry.note(Defect::Skipped, offset);
-        } else if mirror.checkpoint.doubt < begin && mirror.writer.has_rows() {
+        } else if mirror.checkpoint.doubt < begin
+            && !mirror.checkpoint.needs_barrier
+            && mirror.writer.has_rows()
+        {
             // An empty snapshot proves nothing, because it also precedes a table that takes the name.
             mirror.checkpoint.doubt = None;
         }

@@ -69,7 +69,7 @@ impl Defect {
             Self::Cascade => {
                 "may lack the effects of foreign key actions, which the source does not log"
             }
-            Self::ChangedOutside => "has rows that another writer has changed",
+            Self::ChangedOutside => "may have rows that another writer has changed",
             Self::MissedChange => "has changes that could not be applied completely",
         }
     }
@@ -108,6 +108,15 @@ pub(super) struct Checkpoint {
     /// The offset of the last change after which the source may still decide to read the table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) doubt: Option<i64>,
+    /// The source table's stamp when it was last read. Empty if that has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stamp: Option<String>,
+    /// Whether the doubt comes from a new stamp, which can be newer than any snapshot read so far.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) needs_barrier: bool,
+    /// The source's time at the start of the last snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) read_time_us: Option<i64>,
     /// The writer's incidents that have become defects.
     #[serde(default, skip_serializing_if = "Incidents::is_empty")]
     pub(super) incidents: Incidents,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS, SqlType};
-use highwater_connector::{Column, name_part};
+use highwater_connector::{Column, HiddenColumn, TableDescription, name_part};
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
@@ -18,7 +18,7 @@ pub(super) struct Mapping {
     pub(super) table_id: Option<String>,
     pub(super) columns: Vec<MappedColumn>,
     /// The ids of the columns that left the table, but may still exist in the source.
-    withheld: BTreeSet<String>,
+    pub(super) withheld: BTreeSet<String>,
     /// The highest field id so far, including those of uncommitted schemas.
     pub(super) last_field: i32,
 }
@@ -32,14 +32,56 @@ impl Mapping {
             .map(|column| column.field)
     }
 
-    /// Removes a column that is not in `key`, and returns the id of its field.
-    pub(super) fn withhold(&mut self, column: &Column, key: &[i32]) -> Option<i32> {
-        let id = column.id.clone()?;
-        let at =
-            self.columns.iter().position(|own| own.id == column.id && !key.contains(&own.field))?;
-        self.withheld.insert(id);
-        Some(self.columns.remove(at).field)
+    /// Removes the excluded columns that are not in `key`. Returns true if there were any.
+    pub(super) fn withhold(&mut self, description: &TableDescription, key: &[i32]) -> bool {
+        if self.table_id != description.identity.id {
+            return false;
+        }
+        let count = self.columns.len();
+        let removed = self.columns.extract_if(.., |own| {
+            own.id.is_some()
+                && !key.contains(&own.field)
+                && excluded(description).any(|it| it.id == own.id)
+        });
+        self.withheld.extend(removed.filter_map(|column| column.id));
+        self.columns.len() < count
     }
+
+    pub(super) fn has_field(&self, id: i32) -> bool {
+        self.columns.iter().any(|column| column.field == id)
+    }
+
+    /// Returns the fields of an earlier schema that may hold a column which `description` excludes.
+    pub(super) fn exposed_fields(
+        &self,
+        description: &TableDescription,
+        published: &Schema,
+    ) -> Vec<i32> {
+        let exposed = published.fields.iter().filter(|field| {
+            let own = self.columns.iter().find(|column| column.field == field.id);
+            let is_named = |name: &str| name.to_lowercase() == field.name.to_lowercase();
+            excluded(description).any(|hidden| match own {
+                Some(own) => {
+                    self.table_id == description.identity.id
+                        && own.id.is_some()
+                        && own.id == hidden.id
+                }
+                // The column may have been renamed since that schema.
+                None => {
+                    is_named(&hidden.name)
+                        || hidden.id.as_ref().is_some_and(|id| self.withheld.contains(id))
+                            && !self.columns.iter().any(|column| is_named(&column.name))
+                }
+            })
+        });
+        exposed.map(|field| field.id).collect()
+    }
+}
+
+/// Returns the columns that the source's or the sink's rules leave out of a table's records.
+pub(super) fn excluded(description: &TableDescription) -> impl Iterator<Item = &HiddenColumn> {
+    let hidden = description.identity.hidden.iter();
+    hidden.filter(|it| it.is_excluded && description.key_columns().all(|key| key != it.name))
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

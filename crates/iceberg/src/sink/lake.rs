@@ -100,7 +100,15 @@ impl Lake {
         // A copy in a namespace that is used again can have any number of commits.
         let copy_id = table.as_ref().map(|table| table.metadata.table_uuid.clone());
         let is_other = entry.commits > 0 && entry.copy_id.is_some() && entry.copy_id != copy_id;
-        entry.copy_id = copy_id;
+        // A catalog can report a missing permission as a missing table.
+        let has_returned = entry.commits == 0
+            && entry.copy_id == copy_id
+            && checkpoint.commits > 0
+            && !checkpoint.is_history;
+        if has_returned && entry.defects.remove(&Defect::Lost).is_some() {
+            entry.note(Defect::Unfilled, last_offset);
+        }
+        entry.copy_id = copy_id.or(entry.copy_id.take());
         if is_other || checkpoint.commits < entry.commits {
             tracing::warn!(table = source, "the Iceberg table was dropped or replaced");
             entry.note(Defect::Lost, last_offset);
@@ -132,6 +140,10 @@ impl Lake {
         if has_lost && entry.is_removed {
             mirror.truncate()?;
             mirror.is_changed = true;
+        }
+        // A column may have been excluded while the table was stopped.
+        if mirror.writer.has_draft() && !has_lost {
+            mirror.drop_unmapped()?;
         }
         mirror.note_incidents(entry, last_offset);
         mirror.note_pending(entry);

@@ -1,6 +1,6 @@
 //! The connector's checkpoint, and what it knows about each table as of that offset.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::apply::{Applied, LastRecord, StoredMarks};
 use highwater_connector::Generation;
@@ -38,6 +38,9 @@ pub(crate) struct Ledger {
     /// The time since which a stopped table has kept the ledger at its offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stopped_since_ms: Option<i64>,
+    /// The tables that have stopped since then, and that a new task reports until its first commit.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) stopped_tables: BTreeSet<String>,
     /// The source's commit time of the last applied change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source_time_us: Option<i64>,

@@ -11,7 +11,7 @@ use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescriptio
 use super::checkpoint::{Checkpoint, Defect, Stored as _};
 use super::errors::{Result, bad_record, partition_lost, position_lost};
 use super::evolve::{Plan, Planner, string_entry};
-use super::layout::{Cell, Layout, Rows, is_excluded};
+use super::layout::{Cell, Layout, Rows};
 use super::ledger::Entry;
 use super::publication::{Publication, Standing};
 use super::status::Counts;
@@ -45,8 +45,12 @@ pub(super) struct Mirror {
     pub(super) is_disposable: bool,
     /// Whether the table has left the sink's selection.
     pub(super) is_departed: bool,
-    /// The source's time at the start of the last snapshot.
-    pub(super) read_time_us: Option<i64>,
+    /// Whether the table has no stamp, and this task has not asked for one.
+    pub(super) needs_stamp: bool,
+    /// The offset at a new table's first stamp, until a barrier has covered the migrations before it.
+    pub(super) first_stamped: Option<i64>,
+    /// Whether this task has written a change, as opposed to a snapshot's row.
+    pub(super) has_streamed: bool,
     /// The source table's version that the schema matches.
     layout: Option<Arc<Layout>>,
     settings: Arc<Settings>,
@@ -66,7 +70,9 @@ impl Mirror {
             may_be_refilled: true,
             is_disposable: false,
             is_departed: false,
-            read_time_us: None,
+            first_stamped: None,
+            has_streamed: false,
+            needs_stamp: checkpoint.stamp.is_none(),
             writer,
             checkpoint,
             is_changed: false,
@@ -151,36 +157,31 @@ impl Mirror {
 
     /// Drops the fields of the columns that `description` excludes. Returns true if there were any.
     pub(super) fn drop_excluded(&mut self, description: &TableDescription) -> Result<bool> {
-        let TableDescription { identity, columns, .. } = description;
-        let (mapping, key) = (&mut self.checkpoint.mapping, self.writer.key().to_vec());
-        if mapping.table_id != identity.id {
-            return Ok(false);
+        let mapping = &mut self.checkpoint.mapping;
+        let exposed = mapping.exposed_fields(description, self.writer.metadata().schema());
+        let has_dropped = mapping.withhold(description, self.writer.key());
+        if has_dropped {
+            self.drop_unmapped()?;
         }
-        let excluded = columns.iter().filter(|column| is_excluded(identity, column));
-        let fields: Vec<_> = excluded.filter_map(|column| mapping.withhold(column, &key)).collect();
-        if fields.is_empty() {
-            return Ok(false);
-        }
-        let mut schema = self.writer.schema().clone();
-        schema.fields.retain(|field| !fields.contains(&field.id));
-        self.check_partitions(&schema)?;
-        self.writer.alter(schema, key, &[])?;
-        self.layout = None;
-        self.is_changed = true;
-        Ok(true)
-    }
-
-    /// Ends a hold that keeps an excluded column readable. The table is then published as incomplete.
-    pub(super) fn publish_exclusions(&mut self, description: &TableDescription) {
-        let published = self.writer.metadata().schema().fields.iter();
-        let mut dropped = published.filter(|field| self.writer.schema().field(field.id).is_none());
-        let excluded = description.identity.hidden.iter().filter(|column| column.is_excluded);
-        if self.writer.has_draft()
-            && dropped
-                .any(|field| excluded.clone().any(|it| it.name.eq_ignore_ascii_case(&field.name)))
+        // A hold must not keep the column readable, even if it has to end with an incomplete table.
+        let is_held = self.is_migrating && !exposed.is_empty();
+        if is_held
+            && (exposed.iter().any(|id| self.writer.key().contains(id))
+                || !self.writer.withdraw(&exposed)?)
         {
             self.is_migrating = false;
         }
+        self.is_changed |= has_dropped || is_held;
+        Ok(has_dropped || is_held)
+    }
+
+    /// Drops the fields whose columns have left the mapping.
+    pub(super) fn drop_unmapped(&mut self) -> Result<()> {
+        let (mut schema, key) = (self.writer.schema().clone(), self.writer.key().to_vec());
+        schema.fields.retain(|it| self.checkpoint.mapping.has_field(it.id) || key.contains(&it.id));
+        self.check_partitions(&schema)?;
+        self.layout = None;
+        Ok(self.writer.alter(schema, key, &[])?)
     }
 
     pub(super) fn truncate(&mut self) -> Result<()> {
@@ -220,6 +221,7 @@ impl Mirror {
         }
         self.checkpoint.has_rows = true;
         self.empty_snapshot = None;
+        self.has_streamed |= event.operation != Operation::SnapshotRow;
         Ok(())
     }
 
@@ -415,7 +417,8 @@ impl Mirror {
         checkpoint.defects.clone_from(&entry.defects);
         checkpoint.is_copying &= standing.is_unsettled;
         let mut properties = checkpoint.properties()?;
-        properties.extend(standing.publication().properties(source_time_us.max(self.read_time_us)));
+        properties
+            .extend(standing.publication().properties(source_time_us.max(checkpoint.read_time_us)));
         self.is_migrating = standing.publication() == Publication::Hidden;
         if self.is_migrating {
             self.writer.commit_draft(properties)?;

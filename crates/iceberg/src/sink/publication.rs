@@ -3,10 +3,7 @@
 use jiff::Timestamp;
 
 use crate::format::Properties;
-use crate::table::COMPLETE;
-
-/// The table property with the source's time up to which the table has every change.
-const COMPLETE_UNTIL: &str = "highwater.complete-until";
+use crate::table::{COMPLETE, COMPLETE_UNTIL};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Publication {

@@ -88,9 +88,10 @@ impl State {
 
     /// Keeps the stored ledger at the last round that all tables have, so that the next task reads
     /// from there. Returns the time since which it has been kept there.
-    pub(super) fn freeze(&mut self) -> Result<i64> {
+    pub(super) fn freeze(&mut self, table: &str) -> Result<i64> {
         let since = *self.stored.stopped_since_ms.get_or_insert_with(now_ms);
-        if !std::mem::replace(&mut self.is_frozen, true) {
+        let is_new = self.stored.stopped_tables.insert(table.to_owned());
+        if !std::mem::replace(&mut self.is_frozen, true) || is_new {
             self.store()?;
         }
         Ok(since)
@@ -99,8 +100,10 @@ impl State {
     /// Notes that the tables are past an earlier task's failure.
     pub(super) fn forget_stop(&mut self) {
         if !self.is_frozen {
-            self.ledger.stopped_since_ms = None;
-            self.stored.stopped_since_ms = None;
+            for ledger in [&mut self.ledger, &mut self.stored] {
+                ledger.stopped_since_ms = None;
+                ledger.stopped_tables.clear();
+            }
         }
     }
 
@@ -108,7 +111,11 @@ impl State {
     fn store(&mut self) -> Result<()> {
         let mut entries = self.stored.tables.values();
         let is_complete = self.stored.next_offset.is_some()
-            && entries.all(|entry| entry.defect().is_none() && entry.pending_since_ms.is_none());
+            && entries.all(|entry| {
+                entry.defect().is_none()
+                    && entry.pending_since_ms.is_none()
+                    && (entry.is_removed || entry.snapshot_from.is_none())
+            });
         let marks = if is_complete { Publication::Complete } else { Publication::Incomplete };
         let mut properties = self.stored.properties()?;
         properties.extend(marks.properties(self.stored.source_time_us));

@@ -90,9 +90,23 @@ impl<'a> Status<'a> {
         let names: Vec<_> = lake.stopped.keys().map(String::as_str).collect();
         self.facts.push(("tables_stopped", names.join(", ")));
         self.incomplete.extend(names);
+        let retried =
+            lake.state.ledger.stopped_tables.iter().filter(|it| !lake.stopped.contains_key(*it));
+        self.warnings.extend(
+            retried
+                .clone()
+                .next()
+                .map(|name| format!("table {name} was stopped, and is being retried")),
+        );
+        self.incomplete.extend(retried.map(String::as_str));
         let mut errors = lake.stopped.iter().map(|(name, stop)| (name, &stop.error));
         self.warnings.extend(errors.clone().take(MAX_LISTED).map(|(name, error)| {
             format!("table {name} is stopped by {}: {}; {}", error.code, error.what, error.remedy)
+        }));
+        let exposed =
+            lake.stopped.iter().filter_map(|(name, it)| Some((name, it.exposure.as_ref()?)));
+        self.warnings.extend(exposed.take(MAX_LISTED).map(|(name, cause)| {
+            format!("table {name} still shows an excluded column: {cause}; to hide it now, drop the Iceberg table")
         }));
         // A command that waits for the sink ends with these.
         if let Some((name, error)) = errors.find(|(_, error)| error.retry == Retry::Never) {
@@ -108,7 +122,9 @@ impl<'a> Status<'a> {
         let [(name, entry, cause), others @ ..] = &all[..] else { return };
         let others = and_others(others.len(), "are incomplete");
         let remedy = match entry.defects.contains_key(&Defect::ChangedOutside) {
-            true => "undo that with highwater pipeline repair, or with highwater snapshot",
+            true => {
+                "undo that with highwater pipeline repair; if no rows differ, run highwater snapshot"
+            }
             false => "unless the source is reading it again, repair it with highwater snapshot",
         };
         self.warnings.push(format!("table {name} {cause}{others}; {remedy}"));

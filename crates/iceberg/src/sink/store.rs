@@ -127,8 +127,8 @@ impl Store for IcebergStore {
         let omissions = ledger.omissions.values().cloned().collect();
         let copies = ledger.tables.values().filter(|entry| !entry.is_removed);
         let copies = copies.filter_map(|entry| entry.table_id.clone()).collect();
-        let writer =
-            Writer::new(Applier::new(lake, Arc::clone(context), Handle::current()), reporter);
+        let applier = Applier::new(lake, Arc::clone(context), Handle::current(), reporter.clone());
+        let writer = Writer::new(applier, reporter);
         let destination =
             LakeDestination::start(writer, partition.clone(), self.settings.interval)?;
         let mut claim = Claim::new(destination, checkpoints);

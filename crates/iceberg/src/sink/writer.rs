@@ -168,6 +168,7 @@ impl Writer {
         if !self.is_partial {
             self.applier.lake.release(&departed, applied.next_offset.unwrap_or(0) - 1);
         }
+        self.applier.compare_stamps(applied.next_offset.unwrap_or(0));
         // A barrier that is already pending may precede the last change.
         for _ in 0..2 {
             self.applier.consult_source(
@@ -196,8 +197,10 @@ impl Writer {
     pub(super) fn check(&mut self, applied: &Applied, has_caught_up: bool) -> Result<bool> {
         self.reporter.maintaining();
         self.applier.lake.check(applied.next_offset.unwrap_or(0))?;
+        let has_dropped = self.applier.drop_excluded(&applied.marks, has_caught_up)?;
         self.applier.lake.test_stopped(applied.next_offset.unwrap_or(0), has_caught_up)?;
-        self.applier.drop_excluded(&applied.marks, has_caught_up)
+        self.applier.lake.test_missing()?;
+        Ok(has_dropped)
     }
 
     /// Returns true if readers should get another version of a table, even without a new record.

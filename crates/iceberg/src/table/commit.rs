@@ -6,12 +6,14 @@ use super::rebase::{MovedRows, rebase};
 use super::state::{DRAFT_VERSION, PROPERTY, State, VERSION, descends_from, fenced};
 use crate::catalog::{Commit, LoadedTable};
 use crate::error::{Error, Result};
-use crate::format::{Properties, Snapshot, Update, now_ms};
+use crate::format::{Content, Properties, Snapshot, Update, now_ms};
 use crate::maintenance::ancestry;
 
 /// The table property that tells readers whether the table has all rows. Each snapshot's summary
 /// repeats it, for those who read an earlier version.
 pub(crate) const COMPLETE: &str = "highwater.complete";
+/// The table property with the source's time up to which the table has every change.
+pub(crate) const COMPLETE_UNTIL: &str = "highwater.complete-until";
 
 /// The limit of attempts. Each one but the first follows a change by another engine.
 const MAX_ATTEMPTS: usize = 20;
@@ -80,6 +82,11 @@ impl TableWriter {
         let is_draft = purpose == Purpose::Draft;
         let mut updates = if is_draft { Vec::new() } else { self.schema_updates() };
         let mut staged = Staged::write(&self.contents, self.metadata(), purpose)?;
+        // The caller may have chosen its mark before the other writer's commit was found.
+        if self.incidents.outside_changes > self.state.incidents.outside_changes {
+            properties.insert(COMPLETE.to_owned(), "false".to_owned());
+            properties.remove(COMPLETE_UNTIL);
+        }
         if let Some(mark) = properties.get(COMPLETE).or(self.metadata().properties.get(COMPLETE)) {
             staged.snapshot.summary.insert(COMPLETE.to_owned(), mark.clone());
         }
@@ -151,17 +158,32 @@ impl TableWriter {
         })
     }
 
-    /// Counts an incident if the commits after a sequence number have changed rows.
-    pub(super) fn note_outside_changes(&mut self, known_sequence: i64) {
+    /// Returns true unless the commits after a sequence number are known to have kept the rows.
+    fn has_harmful_commits(&self, known: i64) -> bool {
         let metadata = &self.table.metadata;
         let history =
             metadata.current_snapshot_id.into_iter().flat_map(|id| ancestry(metadata, id));
-        let is_stated = history
-            .take_while(|it| it.sequence_number > known_sequence)
-            .any(Snapshot::changes_rows);
+        let later: Vec<_> = history.take_while(|it| it.sequence_number > known).collect();
+        // An expired update leaves the same traces as an expired compaction.
+        let has_expired = later.last().is_some_and(|oldest| {
+            oldest.sequence_number > known + 1
+                && oldest.parent_snapshot_id.is_some_and(|id| {
+                    metadata.snapshot(id).is_none() && id.to_string() != self.state.snapshot
+                })
+        });
+        let mut data = self.contents.files.entries(Content::Data);
+        !descends_from(metadata, known)
+            || later.into_iter().any(Snapshot::changes_rows)
+            || has_expired && data.any(|entry| entry.file_sequence_number > known)
+    }
+
+    /// Counts an incident if the commits after a sequence number may have changed rows.
+    pub(super) fn note_outside_changes(&mut self, known_sequence: i64) {
         let rows = self.contents.files.committed_rows();
-        if self.expected_rows.replace(rows).is_some_and(|expected| expected != rows) || is_stated {
-            tracing::warn!(table = %self.table.name, "another writer has changed the table's rows");
+        if self.expected_rows.replace(rows).is_some_and(|expected| expected != rows)
+            || self.has_harmful_commits(known_sequence)
+        {
+            tracing::warn!(table = %self.table.name, "another writer may have changed the table's rows");
             self.incidents.outside_changes += 1;
         }
     }
@@ -221,7 +243,7 @@ impl TableWriter {
             return Err(self.changed_outside("was altered by another engine"));
         }
         current.metadata.check_writable()?;
-        self.state.check_history(current)
+        self.state.check_history(current, &self.contents.options)
     }
 
     fn advance(&mut self, base: Option<&Snapshot>, current: LoadedTable) -> Result<()> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use roaring::RoaringBitmap;
 
+use super::equality::EqualityDeletes;
 use crate::data::{RowReader, read_deletes};
 use crate::error::{Error, Result};
 use crate::format::{
@@ -30,7 +31,7 @@ impl Location {
 }
 
 /// A data file.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct TrackedFile {
     pub(super) path: String,
     pub(super) rows: u32,
@@ -150,11 +151,19 @@ impl Files {
             .is_some_and(|file| file.deleted.insert(row) && file.pending.insert(row))
     }
 
-    /// Returns true if a delete file does not belong to exactly one data file.
+    /// Returns the live entries of the current snapshot's files of one kind.
+    pub(super) fn entries(&self, content: Content) -> impl Iterator<Item = &ManifestEntry> {
+        let all = self.manifests.iter().flat_map(|manifest| &manifest.entries);
+        all.filter(move |entry| entry.data_file.content == content)
+    }
+
+    /// Returns true if a delete file does not list the positions of exactly one data file.
     pub(super) fn has_stray_deletes(&self) -> bool {
-        self.delete_targets
-            .values()
-            .any(|targets| !matches!(targets[..], [id] if self.data.contains_key(&id)))
+        self.entries(Content::EqualityDeletes).next().is_some()
+            || self
+                .delete_targets
+                .values()
+                .any(|targets| !matches!(targets[..], [id] if self.data.contains_key(&id)))
     }
 
     /// Moves to a later snapshot, and keeps the uncommitted changes of the files that remain.
@@ -203,6 +212,17 @@ impl Files {
         for entry in deletes {
             let path = &entry.data_file.file_path;
             let targets = self.delete_targets.entry(path.clone()).or_default();
+            if entry.data_file.content == Content::EqualityDeletes {
+                let mut deletes = EqualityDeletes::read(storage, metadata, entry)?;
+                for (id, file) in &mut self.data {
+                    if let Some(data) = current.get(&file.path)
+                        && deletes.apply(storage, data, file)?
+                    {
+                        targets.push(*id);
+                    }
+                }
+                continue;
+            }
             if let Some(known) = known.remove(path) {
                 *targets = known;
                 continue;
@@ -268,15 +288,11 @@ fn read_manifests(
 }
 
 fn check_supported(file: &DataFile) -> Result<()> {
-    let feature = if file.content == Content::EqualityDeletes {
-        "equality deletes"
-    } else if !file.file_format.eq_ignore_ascii_case("parquet") {
-        "a format other than Parquet"
-    } else {
+    if file.file_format.eq_ignore_ascii_case("parquet") {
         return Ok(());
-    };
+    }
     Err(Error::Invalid(format!(
-        "another engine wrote {} with {feature}, which Highwater cannot read",
+        "another engine wrote {} in a format other than Parquet, which Highwater cannot read",
         file.file_path
     )))
 }

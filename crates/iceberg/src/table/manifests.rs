@@ -76,10 +76,9 @@ impl Staged {
         staged.snapshot.summary = summarize(entries, staged.snapshot.snapshot_id, purpose);
         // Readers subtract these totals, which would count the deletes that a compaction has left.
         if purpose == Purpose::Draft && contents.files.has_stray_deletes() {
-            staged
-                .snapshot
-                .summary
-                .retain(|name, _| name != "total-records" && name != "total-position-deletes");
+            for name in ["total-records", "total-position-deletes", "total-equality-deletes"] {
+                staged.snapshot.summary.remove(name);
+            }
         }
         let list: Vec<_> = manifests.map(|manifest| manifest.file.clone()).collect();
         contents.storage.write(
@@ -109,6 +108,10 @@ impl Staged {
         let mut changed: BTreeSet<_> =
             data.iter().filter(|(_, file)| !file.pending.is_empty()).map(|(id, _)| id).collect();
         changed.extend(delete_targets.values().filter(|targets| targets.len() > 1).flatten());
+        let by_value = contents.files.entries(Content::EqualityDeletes);
+        changed.extend(
+            by_value.filter_map(|it| delete_targets.get(&it.data_file.file_path)).flatten(),
+        );
         let remaining = |id: &u32| data.get(id).filter(|file| !file.is_empty());
         for (path, targets) in delete_targets {
             if targets.iter().all(|id| changed.contains(id) || remaining(id).is_none()) {

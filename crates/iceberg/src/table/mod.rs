@@ -4,6 +4,7 @@ mod batch;
 mod commit;
 mod contents;
 mod draft;
+mod equality;
 mod erasure;
 mod files;
 mod maintain;
@@ -19,13 +20,15 @@ mod state;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod withdrawal;
 mod writer;
 
-pub(crate) use commit::COMPLETE;
+pub(crate) use commit::{COMPLETE, COMPLETE_UNTIL};
 pub(crate) use options::{Counts, TableOptions};
 pub(crate) use rewrite::Conversion;
 pub(crate) use saved_index::remove_unused_indexes;
-pub(crate) use scan::scan;
+pub(crate) use scan::{Scan, scan};
 pub(crate) use state::Incidents;
 pub(crate) use sweep::SnapshotEnd;
+pub(crate) use withdrawal::withdraw_fields;
 pub(crate) use writer::TableWriter;

@@ -12,6 +12,8 @@ pub(crate) struct TableOptions {
     pub(crate) scratch: PathBuf,
     /// Rewrites each data file that loses a row, instead of writing position deletes.
     pub(crate) rewrite_files: bool,
+    /// Counts a rollback as an incident, instead of failing.
+    pub(crate) accepts_rollback: bool,
     pub(crate) target_file_bytes: u64,
     /// The size at which buffered changes are applied to files.
     pub(crate) buffer_bytes: usize,
@@ -27,6 +29,7 @@ impl TableOptions {
         Self {
             scratch,
             rewrite_files: false,
+            accepts_rollback: false,
             target_file_bytes: 128 << 20,
             buffer_bytes: 16 << 20,
             retention: Retention::default(),

@@ -20,7 +20,9 @@ const MAX_FOUND_BYTES: usize = 16 << 20;
 pub(crate) struct Referring {
     /// Each row, after the index of the probe that it equals. Unread columns are unchanged.
     pub(crate) rows: Vec<(usize, Row)>,
-    /// Whether there are more rows, or rows that the source's collation may also find equal.
+    /// Whether the search ended at its memory limit.
+    pub(crate) has_more: bool,
+    /// Whether there are other rows that the source's collation may also find equal.
     pub(crate) is_partial: bool,
 }
 
@@ -44,7 +46,8 @@ impl Contents {
         let mut folded = exact.folded();
         let wanted: HashMap<_, _> = probes.iter().map(|row| exact.hash_row(row)).zip(0..).collect();
         let mut hashes: Vec<_> = probes.iter().map(|row| folded.hash_row(row)).collect();
-        let mut found = Referring { is_partial: hashes.contains(&UNFOLDABLE), rows: Vec::new() };
+        let mut found =
+            Referring { is_partial: hashes.contains(&UNFOLDABLE), ..Referring::default() };
         hashes.push(UNFOLDABLE);
         hashes.sort_unstable();
         hashes.dedup();
@@ -81,7 +84,8 @@ impl Contents {
                 bytes += row_bytes(&row);
                 match wanted.get(&exact.hash_row(&row)) {
                     _ if bytes > MAX_FOUND_BYTES => {
-                        return Ok(Referring { is_partial: true, ..found });
+                        found.is_partial |= found.rows.is_empty();
+                        return Ok(Referring { has_more: !found.rows.is_empty(), ..found });
                     }
                     Some(probe) => found.rows.push((*probe, row)),
                     None => found.is_partial = true,

@@ -1,5 +1,6 @@
 //! Streams the live rows of a table.
 
+use super::TableWriter;
 use super::files::Files;
 use crate::data::{Row, RowReader};
 use crate::error::Result;
@@ -16,6 +17,18 @@ pub(crate) fn scan(storage: &Storage, metadata: &TableMetadata) -> Result<Scan> 
     })
 }
 
+impl TableWriter {
+    /// Reads the rows as of the last flush, including uncommitted ones.
+    pub(crate) fn scan(&self) -> Scan {
+        let mut unread = Files::default();
+        for file in self.contents.files.data.values().filter(|file| !file.is_empty()) {
+            unread.add(file.clone());
+        }
+        let storage = self.contents.storage.clone();
+        Scan { storage, fields: self.schema().fields.clone(), unread, current: None }
+    }
+}
+
 /// An iterator over rows that keeps one file open. It ends after an error.
 pub(crate) struct Scan {
     storage: Storage,
@@ -30,6 +43,15 @@ struct OpenFile {
 }
 
 impl Scan {
+    pub(crate) fn fields(&self) -> &[Field] {
+        &self.fields
+    }
+
+    /// Chooses other fields, before the first row is read.
+    pub(crate) fn with_fields(self, fields: Vec<Field>) -> Self {
+        Self { fields, ..self }
+    }
+
     fn next_row(&mut self) -> Result<Option<Row>> {
         loop {
             if let Some(file) = &mut self.current

@@ -4,6 +4,7 @@ use highwater_connector::remedy::RESTART;
 use highwater_connector::{ConnectorError, ErrorKind};
 use serde::{Deserialize, Serialize};
 
+use super::TableOptions;
 use crate::catalog::{LoadedTable, TableName};
 use crate::error::{Error, ROLLED_BACK, Result};
 use crate::format::TableMetadata;
@@ -83,8 +84,8 @@ impl State {
     }
 
     /// Fails after a rollback, which restores older rows but leaves the newer checkpoint.
-    pub(super) fn check_history(&self, table: &LoadedTable) -> Result<()> {
-        if descends_from(&table.metadata, self.sequence) {
+    pub(super) fn check_history(&self, table: &LoadedTable, options: &TableOptions) -> Result<()> {
+        if options.accepts_rollback || descends_from(&table.metadata, self.sequence) {
             return Ok(());
         }
         let Self { snapshot, .. } = self;

@@ -56,7 +56,7 @@ impl TableWriter {
     ) -> Result<Self> {
         table.metadata.check_writable()?;
         let state = State::read(&table)?;
-        state.check_history(&table)?;
+        state.check_history(&table, &options)?;
         let metadata = &table.metadata;
         let names = FileNames::new(metadata, state.epoch.saturating_add(1));
         let schema = metadata.schema().clone();

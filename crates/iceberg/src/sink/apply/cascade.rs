@@ -40,6 +40,8 @@ pub(super) struct Waiting {
 #[derive(Default)]
 struct Effect {
     rows: Vec<ParentRow>,
+    /// Whether another search finds further rows.
+    has_more: bool,
     /// Whether the child may lack a part of the effect.
     is_inexact: bool,
     /// Whether the source may have changed further rows, whose own children cannot be found.
@@ -151,6 +153,7 @@ impl Mirror {
         let also: Vec<_> = wanted.values().map(|(at, _)| fields[*at].id).collect();
         let found = self.writer.find_referring(&by, &probes, &also)?;
         effect.is_inexact |= found.is_partial;
+        effect.has_more = found.has_more;
         for (probe, old) in found.rows {
             let parent = new[probe];
             let new = match parent.action(key, columns) {
@@ -214,8 +217,15 @@ impl Applier {
         for (at, key) in keys.iter().enumerate().filter(|(_, key)| key.parent_id == table_id) {
             let acting: Vec<_> =
                 rows.iter().filter(|row| row.action(key, columns) != KeyAction::None).collect();
-            for parents in acting.chunks(SEARCHED_AT_ONCE) {
+            let mut chunks = acting.chunks(SEARCHED_AT_ONCE).peekable();
+            while let Some(&parents) = chunks.peek() {
                 let (mut effect, own) = self.run_key(keys, key, columns, parents)?;
+                // The changed rows no longer match, so each search finds others.
+                if effect.has_more {
+                    self.reporter.step()?;
+                } else {
+                    chunks.next();
+                }
                 if depth < MAX_DEPTH {
                     self.cascade(keys, &key.table_id, &own, &effect.rows, depth + 1)?;
                 } else {

@@ -67,15 +67,18 @@ impl Applier {
         if may_change_rows(&ddl) {
             self.doubt(change)?;
         }
-        self.admit(change, Some(&layout))?;
-        for action in &ddl.actions {
-            if let SchemaAction::TableRenamed { from } = action {
-                self.remove(Change { table: from, ..change }, &ddl)
-                    .or_else(|error| self.lake.stop_table(from, error))?;
-                self.note_unfilled(change)?;
-            }
+        self.set_aside_occupant(change, &ddl)?;
+        let former_name = ddl.actions.iter().find_map(|action| match action {
+            SchemaAction::TableRenamed { from } => Some(from),
+            _ => None,
+        });
+        let Some(from) = former_name else { return self.admit(change, Some(&layout)).map(drop) };
+        if !self.move_rows(change, from, &ddl, &layout)? {
+            self.admit(change, Some(&layout))?;
+            self.note_unfilled(change)?;
         }
-        Ok(())
+        self.remove(Change { table: from, ..change }, &ddl)
+            .or_else(|error| self.lake.stop_table(from, error))
     }
 
     /// Returns the table's new description, which unlike `ddl` names the excluded columns. A source
@@ -106,14 +109,15 @@ impl Applier {
                 SchemaAction::TableDropped => ddl.parents.last(),
                 _ => None,
             };
-            if let Some(root) = root
-                && self
-                    .lake
-                    .mirrors
-                    .get(&root.table)
-                    .is_some_and(|mirror| mirror.checkpoint.has_rows)
-            {
-                self.note_unfilled(Change { table: &root.table, ..change })?;
+            let Some(root) = root else { continue };
+            // The same migration may rename the partitioned table.
+            self.displaced.retain(|id, _| root.id.as_ref() != Some(id));
+            let copies = self.lake.mirrors.iter().filter(|(name, Mirror { checkpoint, .. })| {
+                let has_id = root.id.is_some() && checkpoint.mapping.table_id == root.id;
+                checkpoint.has_rows && (has_id || **name == root.table)
+            });
+            for table in copies.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+                self.note_unfilled(Change { table: &table, ..change })?;
             }
         }
         // The rows of an attached partition follow without snapshot marks.

@@ -6,6 +6,7 @@ use highwater_cdc::decode::DedupState;
 use highwater_connector::{TableDescription, schema_topic};
 
 use super::{Applier, Result};
+use crate::sink::evolve::excluded;
 
 impl Applier {
     /// Reads the newest description of each table, by the table's id.
@@ -27,20 +28,20 @@ impl Applier {
         if self.lake.settings.is_history {
             return Ok(false);
         }
+        let mut reached = self.newest_descriptions()?;
+        reached.retain(|_, it| {
+            excluded(it).next().is_some()
+                && (is_quiet || marks.lanes.values().any(|mark| mark.position > it.from_position))
+        });
         let mut is_changed = false;
-        for description in self.newest_descriptions()?.values() {
-            let is_reached = is_quiet
-                || marks.lanes.values().any(|mark| mark.position > description.from_position);
-            if is_reached && let Some(mirror) = self.lake.mirrors.get_mut(&description.table) {
-                match mirror.drop_excluded(description) {
-                    Ok(has_dropped) => {
-                        is_changed |= has_dropped;
-                        mirror.publish_exclusions(description);
-                    }
-                    Err(error) => self.lake.stop_table(&description.table, error)?,
-                }
+        for description in reached.values() {
+            let Some(mirror) = self.lake.mirrors.get_mut(&description.table) else { continue };
+            match mirror.drop_excluded(description) {
+                Ok(has_dropped) => is_changed |= has_dropped,
+                Err(error) => self.lake.stop_table(&description.table, error)?,
             }
         }
+        self.lake.exclude_from_stopped(&reached);
         Ok(is_changed)
     }
 }

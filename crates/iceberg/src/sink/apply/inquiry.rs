@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use highwater_connector::SourceBarrier;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
-use super::{Applier, Defect, Result};
+use super::{Applier, Defect, Mirror, Result};
 
 /// The time for which a commit waits for a new barrier, so that a harmless change needs no draft.
 pub(in crate::sink) const BARRIER_WAIT: Duration = Duration::from_secs(2);
+const STAMPS_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The pause between two repairs of a table doubles within these limits (rule R8).
 const FIRST_REPAIR_PAUSE: Duration = Duration::from_secs(15);
@@ -32,14 +34,65 @@ impl Drop for Pending {
     }
 }
 
+/// A table's last repair.
+struct Repair {
+    requested: Instant,
+    /// The pause before the next one.
+    pause: Duration,
+    /// The offset of the schema change that caused it.
+    migration: Option<i64>,
+}
+
+impl Repair {
+    /// Another migration is no sign that repairs fail or are too frequent.
+    fn may_repeat(&self, migration: Option<i64>) -> bool {
+        let pause = if migration > self.migration { FIRST_REPAIR_PAUSE } else { self.pause };
+        self.requested.elapsed() >= pause
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Inquiry {
     pending: Option<Pending>,
-    /// The time of each table's last repair, and the pause before the next one.
-    repairs: BTreeMap<String, (Instant, Duration)>,
+    repairs: BTreeMap<String, Repair>,
 }
 
 impl Applier {
+    /// Holds each changed table that has had a migration of which the records may show only a part.
+    ///
+    /// The stamps are newer than all records before `next_offset`. So none of those records follows a
+    /// migration of a table that still has its stamp.
+    pub(in crate::sink) fn compare_stamps(&mut self, next_offset: i64) {
+        let is_due = |it: &Mirror| it.needs_stamp || it.is_changed || it.writer.has_draft();
+        if self.lake.settings.is_history || !self.lake.mirrors.values().any(is_due) {
+            return;
+        }
+        let read =
+            async { timeout(STAMPS_TIMEOUT, self.context.table_stamps(&self.trail())).await };
+        let stamps = match self.runtime.block_on(read) {
+            Ok(Ok(stamps)) => stamps,
+            _ => self.lake.settings.isolates_tables.then(BTreeMap::new),
+        };
+        for (source, mirror) in self.lake.mirrors.iter_mut().filter(|(_, it)| is_due(it)) {
+            mirror.needs_stamp = false;
+            let Some(stamps) = &stamps else { continue };
+            let stamp = stamps.get(source).cloned().unwrap_or_default();
+            let old = mirror.checkpoint.stamp.replace(stamp.clone());
+            if old.is_none() && mirror.checkpoint.is_copying && self.lake.settings.isolates_tables {
+                mirror.first_stamped = Some(next_offset - 1);
+            }
+            let altered = old.is_some_and(|old| old != stamp).then_some(next_offset - 1);
+            if let Some(offset) = altered.or(mirror.first_stamped.filter(|_| mirror.has_streamed)) {
+                mirror.doubt(offset);
+                mirror.checkpoint.needs_barrier = true;
+                // A pending barrier may precede the migration.
+                if let Some(pending) = self.inquiry.pending.as_mut().filter(|_| altered.is_some()) {
+                    pending.covers = pending.covers.min(offset);
+                }
+            }
+        }
+    }
+
     /// Requests a barrier if a table needs one, and acts on one that `next_offset` has passed.
     pub(in crate::sink) fn consult_source(
         &mut self,
@@ -50,7 +103,12 @@ impl Applier {
         for (source, mirror) in &mut self.lake.mirrors {
             mirror.is_departed = departed.contains(source);
         }
-        let mut doubts = self.lake.mirrors.values().filter_map(|mirror| mirror.checkpoint.doubt);
+        // A table's first stamp must precede its first barrier.
+        if self.lake.mirrors.values().any(|mirror| mirror.needs_stamp) {
+            self.compare_stamps(next_offset);
+        }
+        let mut doubts =
+            self.lake.mirrors.values().filter_map(|it| it.checkpoint.doubt.or(it.first_stamped));
         if self.inquiry.pending.is_none()
             && (doubts.any(|offset| offset < next_offset) || !self.due_repairs().is_empty())
         {
@@ -72,15 +130,23 @@ impl Applier {
             return Ok(());
         };
         for (source, mirror) in &mut self.lake.mirrors {
-            mirror.may_be_refilled = barrier.replaces_rows;
-            if let Some(offset) = mirror.checkpoint.doubt.take_if(|offset| *offset < pending.covers)
-                && barrier.stale_tables.contains(source)
-                && !mirror.checkpoint.is_history
-            {
-                self.lake.state.ledger.entry(source).note(Defect::Unfilled, offset);
+            let is_stale = barrier.stale_tables.contains(source);
+            // Only an operator ends the hold of a stale table, so it amounts to stopping that table.
+            mirror.may_be_refilled =
+                barrier.replaces_rows && (!is_stale || self.lake.settings.isolates_tables);
+            mirror.first_stamped.take_if(|offset| *offset < pending.covers);
+            let checkpoint = &mut mirror.checkpoint;
+            if let Some(offset) = checkpoint.doubt.take_if(|offset| *offset < pending.covers) {
+                checkpoint.needs_barrier = false;
+                if is_stale && !checkpoint.is_history {
+                    self.lake.state.ledger.entry(source).note(Defect::Unfilled, offset);
+                }
             }
         }
         self.inquiry.pending = None;
+        if self.lake.mirrors.values().all(|mirror| mirror.checkpoint.doubt.is_none()) {
+            self.displaced.clear();
+        }
         self.due_repairs().into_iter().try_for_each(|source| self.request_repair(source))
     }
 
@@ -117,11 +183,9 @@ impl Applier {
                     || mirror.checkpoint.is_history)
                 && entry.snapshot_from.or(mirror.checkpoint.doubt).is_none()
                 && !mirror.is_departed
-                && self
-                    .inquiry
-                    .repairs
-                    .get(*source)
-                    .is_none_or(|(last, pause)| last.elapsed() >= *pause)
+                && self.inquiry.repairs.get(*source).is_none_or(|last| {
+                    last.may_repeat(entry.defects.get(&Defect::Unfilled).copied())
+                })
         });
         due.map(|(source, ..)| source.clone()).collect()
     }
@@ -132,10 +196,11 @@ impl Applier {
             .inquiry
             .repairs
             .get(&source)
-            .filter(|(last, _)| last.elapsed() < 2 * MAX_REPAIR_PAUSE);
-        let pause =
-            recent.map_or(FIRST_REPAIR_PAUSE, |(_, pause)| MAX_REPAIR_PAUSE.min(*pause * 2));
-        self.inquiry.repairs.insert(source, (Instant::now(), pause));
+            .filter(|last| last.requested.elapsed() < 2 * MAX_REPAIR_PAUSE);
+        let pause = recent.map_or(FIRST_REPAIR_PAUSE, |last| MAX_REPAIR_PAUSE.min(last.pause * 2));
+        let migration =
+            self.lake.state.ledger.entry(&source).defects.get(&Defect::Unfilled).copied();
+        self.inquiry.repairs.insert(source, Repair { requested: Instant::now(), pause, migration });
         Ok(())
     }
 }

@@ -3,18 +3,18 @@
 //! While a table is stopped, the others commit but the ledger does not. That is the state after a
 //! crash within a round, so the table catches up when the task starts again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::{ConnectorError, Retry, TableDescription};
 
 use super::Lake;
 use crate::error::UNAVAILABLE;
 use crate::format::now_ms;
-use crate::sink::checkpoint::Defect;
+use crate::sink::checkpoint::{Defect, Stored as _};
 use crate::sink::errors::{RECORD, Result, concerns_table, interrupted};
-use crate::table::{TableOptions, TableWriter};
+use crate::table::{TableOptions, TableWriter, withdraw_fields};
 
 /// The shortest time before a table is tested whose error needs an operator.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
@@ -26,6 +26,8 @@ const MIN_FREE_BYTES: u64 = 64 << 20;
 
 pub(in crate::sink) struct Stop {
     pub(in crate::sink) error: ConnectorError,
+    /// The reason why readers still see an excluded column.
+    pub(in crate::sink) exposure: Option<String>,
     /// `None` for a bad record, which only other settings can pass.
     test_at: Option<Instant>,
 }
@@ -43,7 +45,7 @@ impl Lake {
         if self.stopped.contains_key(source) {
             return Ok(());
         }
-        let since_ms = self.state.freeze()?;
+        let since_ms = self.state.freeze(source)?;
         // A test can pass although the table fails again, and each restart reads more records.
         let age = Duration::from_millis(now_ms().saturating_sub(since_ms).max(0).cast_unsigned());
         let shortest = if error.retry == Retry::Never { MIN_PAUSE } else { Duration::ZERO };
@@ -52,7 +54,7 @@ impl Lake {
         let error = error.of(&self.settings.connector);
         tracing::error!(table = source, %error, "the table is stopped, and the others continue");
         self.mirrors.remove(source);
-        self.stopped.insert(source.to_owned(), Stop { error, test_at });
+        self.stopped.insert(source.to_owned(), Stop { error, exposure: None, test_at });
         Ok(())
     }
 
@@ -74,7 +76,7 @@ impl Lake {
         let is_replaying = self.mirrors.values().any(|it| it.checkpoint.next_offset > next_offset);
         for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
             let began = Instant::now();
-            let Stop { error, test_at: Some(due) } = &self.stopped[&source] else { continue };
+            let Stop { error, test_at: Some(due), .. } = &self.stopped[&source] else { continue };
             if *due > began {
                 continue;
             }
@@ -90,12 +92,66 @@ impl Lake {
         Ok(())
     }
 
+    /// Ends the task if a table that was missing exists again, so that the next task opens it.
+    pub(in crate::sink) fn test_missing(&self) -> Result<()> {
+        let returned = self.state.ledger.tables.iter().find(|(source, entry)| {
+            entry.defects.contains_key(&Defect::Lost)
+                && !(entry.is_removed
+                    || self.mirrors.contains_key(*source)
+                    || self.stopped.contains_key(*source))
+                && matches!(self.catalog.peek(&self.settings.table_name(source)), Ok(Some(_)))
+        });
+        returned.map_or(Ok(()), |(source, _)| {
+            Err(interrupted(format!("the copy of {source} exists again")))
+        })
+    }
+
     /// Lets the ledger advance without the stopped tables that have left the selection.
     pub(in crate::sink) fn release(&mut self, departed: &BTreeSet<String>, offset: i64) {
         for (source, _) in self.stopped.extract_if(.., |source, _| departed.contains(source)) {
             self.state.ledger.entry(&source).note(Defect::Skipped, offset);
         }
         self.state.is_frozen &= !self.stopped.is_empty();
+    }
+
+    /// Drops the excluded columns of the stopped tables. `descriptions` are keyed by table id.
+    pub(in crate::sink) fn exclude_from_stopped(
+        &mut self,
+        descriptions: &HashMap<String, TableDescription>,
+    ) {
+        for source in self.stopped.keys().cloned().collect::<Vec<_>>() {
+            let exposure = self.exclude_from(&source, descriptions);
+            self.stopped.entry(source).and_modify(|stop| stop.exposure = exposure);
+        }
+    }
+
+    /// Returns the reason if the table is known to keep an excluded column.
+    fn exclude_from(
+        &self,
+        source: &str,
+        descriptions: &HashMap<String, TableDescription>,
+    ) -> Option<String> {
+        if descriptions.is_empty() {
+            return None;
+        }
+        let table = self.catalog.peek(&self.settings.table_name(source)).ok()??;
+        let mut checkpoint = self.own_checkpoint(source, &table).ok()?;
+        let description = descriptions.get(checkpoint.mapping.table_id.as_ref()?)?;
+        let fields = checkpoint.mapping.exposed_fields(description, table.metadata.schema());
+        if fields.is_empty() {
+            return None;
+        }
+        checkpoint.mapping.withhold(description, &[]);
+        let properties = checkpoint.properties();
+        match properties.and_then(|it| withdraw_fields(&*self.catalog, &table, &fields, it)) {
+            Ok(Some(_)) => {
+                // Some readers use the schema of the newest snapshot, and the test adds one.
+                drop(self.test(source));
+                None
+            }
+            Ok(None) => Some("its key or its partitions use the column".to_owned()),
+            Err(error) => Some(error.to_string()),
+        }
     }
 
     fn test(&self, source: &str) -> Result<()> {

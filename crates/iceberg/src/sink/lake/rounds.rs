@@ -106,6 +106,7 @@ impl Lake {
         )?;
         if self.state.ledger.next_offset != applied.next_offset {
             self.state.forget_stop();
+            self.state.ledger.stopped_tables.clear();
         }
         self.state.ledger.set_applied(applied);
         self.state.commit()

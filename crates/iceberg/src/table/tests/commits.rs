@@ -6,8 +6,8 @@ use super::lake::{Fault, Lake, code, commit, row, schema};
 use crate::catalog::Catalog;
 use crate::data::Value;
 use crate::format::{Properties, Type};
-use crate::table::SnapshotEnd;
 use crate::table::state::{PROPERTY, State};
+use crate::table::{COMPLETE, SnapshotEnd, TableOptions};
 
 #[test]
 fn a_commit_succeeds_once_despite_lost_answers_and_conflicts() {
@@ -180,4 +180,46 @@ fn a_draft_that_has_lost_a_file_is_never_published() {
     assert_eq!(code(writer.commit(Properties::new())), "ICEBERG_UNAVAILABLE");
     assert_eq!(lake.write([]).incidents().lost_drafts, 1);
     assert_eq!(lake.rows(), [row(1, "old")]);
+}
+
+#[test]
+fn an_accepted_rollback_is_an_incident_even_if_the_row_count_stays() {
+    let lake = Lake::with_key(&[1]);
+    let first = lake.write([row(1, "a")]).metadata().current_snapshot_id.unwrap();
+    lake.write([row(1, "b")]);
+    lake.set_current(first);
+    let mut writer = lake.open(TableOptions { accepts_rollback: true, ..lake.options() }).unwrap();
+    writer.commit([(COMPLETE.to_owned(), "true".to_owned())].into()).unwrap();
+    assert_eq!(writer.metadata().properties[COMPLETE], "false");
+    assert_eq!(lake.write([row(1, "c")]).incidents().outside_changes, 1);
+    assert_eq!(lake.rows(), [row(1, "c")]);
+}
+
+#[test]
+fn equality_deletes_apply_to_earlier_files_and_become_positions() {
+    let lake = Lake::with_key(&[1]);
+    lake.write([row(1, "a"), row(2, "b")]);
+    let mut writer = lake.write([row(3, "c")]);
+    lake.delete_by_value_outside(&[1, 3]);
+    for _ in 0..2 {
+        assert_eq!(lake.rows(), [row(2, "b"), row(3, "c")]);
+        commit(&mut writer);
+    }
+    assert_eq!(writer.incidents().outside_changes, 1);
+    assert_eq!(lake.summary("total-position-deletes"), 1);
+    assert!(!writer.contents.files.has_stray_deletes());
+}
+
+#[test]
+fn new_files_are_an_incident_if_a_commit_expired_unseen() {
+    for unseen in 0..2 {
+        let lake = Lake::with_key(&[1]);
+        lake.write([row(1, "a")]);
+        (0..=unseen).for_each(|_| lake.compact_outside());
+        lake.edit_metadata(|metadata| {
+            let snapshots = metadata["snapshots"].as_array_mut().unwrap();
+            snapshots.drain(..snapshots.len() - 1);
+        });
+        assert_eq!(lake.write([]).incidents().outside_changes, unseen);
+    }
 }

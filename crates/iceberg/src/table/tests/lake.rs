@@ -165,6 +165,13 @@ impl Lake {
         self.replace_outside(Content::PositionDeletes, &fields, rows);
     }
 
+    /// Deletes rows by their first column, except those of the last commit.
+    pub(super) fn delete_by_value_outside(&self, ids: &[i64]) {
+        let rows = ids.iter().map(|id| vec![Value::Integer(*id)]);
+        let table = self.table();
+        self.replace_outside(Content::EqualityDeletes, &table.metadata.schema().fields[..1], rows);
+    }
+
     /// Replaces all files of one kind with a new one.
     fn replace_outside(&self, kind: Content, fields: &[Field], rows: impl Iterator<Item = Row>) {
         let content =
@@ -182,7 +189,11 @@ impl Lake {
             snapshot_id,
             sequence_number: parent.sequence_number,
             file_sequence_number: sequence_number,
-            data_file: DataFile { content: kind, ..writer.finish().unwrap() },
+            data_file: DataFile {
+                content: kind,
+                equality_ids: Vec::from_iter((kind == Content::EqualityDeletes).then_some(1)),
+                ..writer.finish().unwrap()
+            },
         };
         let path = metadata.path(&format!("metadata/outside-{snapshot_id}.avro"));
         let header = NewManifest {
