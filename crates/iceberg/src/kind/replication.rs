@@ -16,8 +16,8 @@ use highwater_control::operator::Operator;
 use highwater_control::remedy;
 use highwater_control::remedy::{RETRY, Remedy};
 use highwater_control::selection::qualified;
-use highwater_control::server::Server;
 use highwater_control::server::tables::described_tables;
+use highwater_control::server::{Server, existing, path};
 use highwater_control::text::{items, plain, segment, shell_word};
 use highwater_verify::{Database, Engine, Listed, TableName};
 use http::Method;
@@ -76,6 +76,24 @@ async fn rename_settings(
     let keys = api.get(&format!("/connector-plugins/{class}/config")).await?;
     let is_known = items(&keys).iter().any(|key| key["name"] == FOLLOW_IDS_KEY);
     Ok(Map::from_iter(is_known.then(|| (FOLLOW_IDS_KEY.to_owned(), "true".into()))))
+}
+
+/// Gives a setting that was removed from a pipeline file its value in a new pipeline. The connector's
+/// own default would turn erasure off.
+async fn restore_defaults(api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
+    let Some(kept) = &draft.stored_sink else { return Ok(()) };
+    let stored = existing(api.get(&path(&draft.sink, "/config")).await)?.unwrap_or_default();
+    for (key, value) in new_defaults(kept.get(SIGV4_SERVICE)) {
+        if kept[key].is_null() && !stored[key].is_null() {
+            draft.options.sink_settings.entry(key).or_insert_with(|| value.into());
+        }
+    }
+    Ok(())
+}
+
+fn new_defaults(service: Option<&Value>) -> Vec<(&'static str, &'static str)> {
+    let is_amazon = service.is_some_and(|it| it == "glue" || it == "s3tables");
+    NEW_DEFAULTS.into_iter().chain(is_amazon.then_some((NAME_MAPPING, "lower"))).collect()
 }
 
 pub(super) struct IcebergTarget {
@@ -145,6 +163,7 @@ impl Target for IcebergTarget {
     }
 
     async fn examine(&mut self, api: &dyn Server, draft: &mut Draft) -> Result<(), CommandError> {
+        restore_defaults(api, draft).await?;
         match draft.select_tables(api).await? {
             Some(mut source) => warn_of_columns(api.operator(), &mut source, draft).await,
             None => Ok(()),
@@ -155,11 +174,7 @@ impl Target for IcebergTarget {
         let mut config = draft.sink_config_for(self, CLASS, self.target.url.settings.clone())?;
         self.add_secrets(operator, draft, &mut config);
         if draft.stored_sink.is_none() {
-            let is_amazon =
-                config.get(SIGV4_SERVICE).is_some_and(|it| it == "glue" || it == "s3tables");
-            for (key, value) in
-                NEW_DEFAULTS.into_iter().chain(is_amazon.then_some((NAME_MAPPING, "lower")))
-            {
+            for (key, value) in new_defaults(config.get(SIGV4_SERVICE)) {
                 config.entry(key).or_insert_with(|| value.into());
             }
         }

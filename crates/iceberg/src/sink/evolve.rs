@@ -192,8 +192,11 @@ impl<'a> Planner<'a> {
                 left.chain(&self.mapping.withheld).filter(may_return).cloned().collect();
         }
         let reserved = if self.is_history { &HISTORY_COLUMNS[..] } else { &[] };
-        let mut taken = reserved.iter().map(|(name, _)| (*name).to_owned()).collect();
-        plan.schema.fields.iter_mut().for_each(|field| make_unique(field, &mut taken));
+        let mut taken: HashSet<_> = reserved.iter().map(|(name, _)| (*name).to_owned()).collect();
+        // A suffix must not give a field the name of a later column.
+        let fields = plan.schema.fields.iter_mut();
+        let repeated: Vec<_> = fields.filter(|it| !taken.insert(it.name.to_lowercase())).collect();
+        repeated.into_iter().for_each(|field| make_unique(field, &mut taken));
         if self.is_history {
             self.add_history(&mut plan, &mut taken);
         }
@@ -238,11 +241,14 @@ impl<'a> Planner<'a> {
             |earlier| [string_entry(self.layout, &column.name)].into_iter().chain(earlier);
         let source = ColumnType::of(self.layout.dialect, column).kind;
         let mut kind = iceberg_type(source, column.key);
-        let is_unbounded = kind == Type::String
+        let is_number = kind == Type::String
             && (matches!(source, SqlType::Decimal(_)) || column.source_type == "money");
         let was_unbounded = old.is_some_and(|old| old.is_unbounded);
+        // A description does not show that a domain is a decimal, but the operator may know.
+        let may_be_number = is_number || source == SqlType::Other;
         let decimal_entry = entries(old.and_then(|old| old.decimal_entry.clone()))
-            .find(|entry| is_unbounded && self.choices.decimals.contains_key(entry));
+            .find(|entry| may_be_number && self.choices.decimals.contains_key(entry));
+        let is_unbounded = is_number || decimal_entry.is_some();
         let string_entry = entries(old.and_then(|old| old.string_entry.clone()))
             .find(|entry| self.string_columns.contains(entry));
         if string_entry.is_some() {

@@ -54,12 +54,9 @@ impl Lake {
     /// Opens the ledger's tables, which reveals those that are gone, and fences the previous task.
     pub(super) fn claim(&mut self) -> Result<()> {
         self.state.commit()?;
-        let tables = self
-            .state
-            .ledger
-            .tables
-            .iter()
-            .filter(|(_, it)| !it.is_removed || it.pending_since_ms.is_some());
+        let tables = self.state.ledger.tables.iter().filter(|(source, it)| {
+            !it.is_removed || it.pending_since_ms.is_some() || self.awaits_erasure(source)
+        });
         for source in tables.map(|(source, _)| source.clone()).collect::<Vec<_>>() {
             self.open(&source, None).or_else(|error| self.stop_table(&source, error))?;
         }
@@ -68,6 +65,18 @@ impl Lake {
         }
         let has_defects = self.state.ledger.tables.values().any(|entry| entry.defect().is_some());
         if has_defects { self.state.commit() } else { Ok(()) }
+    }
+
+    /// Returns true if the emptied copy of a dropped table may still have data files.
+    fn awaits_erasure(&self, source: &str) -> bool {
+        let has_files = |table: LoadedTable| {
+            let list = || self.catalog.storage().list(&table.metadata.folder("data"));
+            self.own_checkpoint(source, &table).is_ok()
+                && (table.metadata.snapshots.len() > 1 || list().is_ok_and(|it| !it.is_empty()))
+        };
+        let load = || self.catalog.load(&self.settings.table_name(source));
+        self.settings.table_options.erasure_age.is_some()
+            && load().map_or(true, |table| table.is_some_and(has_files))
     }
 
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.

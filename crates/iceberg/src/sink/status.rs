@@ -49,6 +49,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     status.warnings.extend(erasure_warning(lake));
     status.warnings.extend(snapshot_warning(lake));
     status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
+    status.facts.push(("columns_renamed", renamed_columns(lake).join(", ")));
     let Status { mut facts, warnings, incomplete } = status;
     facts.extend([
         ("tables_incomplete", Vec::from_iter(incomplete).join(", ")),
@@ -166,7 +167,7 @@ fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
     let decimals = (lake.settings.choices.decimals.keys())
         .filter(move |entry| columns().all(|column| column.decimal_entry.as_ref() != Some(entry)))
         .map(|entry| {
-            format!("{} has not matched an unbounded number of any record", column_key(entry))
+            format!("{} has not matched an unbounded number of any record; if its table is idle, request a snapshot", column_key(entry))
         });
     let tables = lake.settings.choices.tables.iter().filter_map(move |(table, choice)| {
         let mut applied = checkpoints().filter_map(|checkpoint| checkpoint.choice.as_ref());
@@ -206,6 +207,23 @@ fn erasure_warning(lake: &Lake) -> Option<String> {
     Some(format!(
         "table {name} keeps deleted values beyond {ERASURE_AGE}, because {cause}{others}; to accept that, set it to -1"
     ))
+}
+
+/// Names the columns that have a suffix, because their names collide.
+fn renamed_columns(lake: &Lake) -> Vec<String> {
+    let all = lake.mirrors.iter().flat_map(|(table, mirror)| {
+        let pairs = mirror.checkpoint.mapping.columns.iter().zip(&mirror.writer.schema().fields);
+        pairs
+            .filter(|(column, field)| {
+                column.field == field.id
+                    && column.name != field.name
+                    && column.name.to_lowercase() != field.name
+            })
+            .map(move |(column, field)| {
+                format!("{table}.{} as {}", name_part(&column.name), field.name)
+            })
+    });
+    all.take(MAX_LISTED).collect()
 }
 
 fn numbers_as_strings(lake: &Lake) -> Option<String> {

@@ -141,7 +141,13 @@ impl Staged {
         let is_removed = |entry: &ManifestEntry| self.removed.contains(&entry.data_file.file_path);
         let mut entries = Vec::new();
         for old in contents.files.manifests.iter().filter(|old| old.file.content == content) {
-            if old.entries.len() >= MANIFEST_ENTRIES / 2 && !old.entries.iter().any(is_removed) {
+            // The entry of a removed file has its partition's values, which an erasure must not keep.
+            let is_clean =
+                old.file.deleted_files_count == 0 || contents.options.erasure_age.is_none();
+            if is_clean
+                && old.entries.len() >= MANIFEST_ENTRIES / 2
+                && !old.entries.iter().any(is_removed)
+            {
                 continue;
             }
             self.merged.insert(old.file.manifest_path.clone());

@@ -72,6 +72,7 @@ fn a_field_keeps_its_id_only_while_its_values_are_right() {
         (&["+a x numeric", "a x numeric"], "1 x decimal(38, 9)"),
         (&["a x numeric", "a price numeric"], "2 price decimal(9, 2); unfilled"),
         (&["+a x numeric", "a raw numeric"], "2 raw string; unfilled"),
+        (&["a v text, b V text, c v_2 text"], "1 v string, 2 V_3 string, 3 v_2 string"),
         (&["a v text, b V text"], "1 v string, 2 V_2 string"),
     ] {
         assert_eq!(evolved(false, versions), expected, "{versions:?}");

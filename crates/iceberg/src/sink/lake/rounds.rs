@@ -97,10 +97,13 @@ impl Lake {
             |mirror, entry| mirror.is_changed || mirror.is_outdated(entry, next_offset),
             |mirror, entry| {
                 // Only one large table at a time reads its files.
-                let is_heavy = rewrites || mirror.is_migrating || !mirror.writer.has_index();
-                let _turn = (is_heavy && !mirror.writer.is_small()).then(|| memory.lock());
+                let reads_in_commit = rewrites || mirror.is_migrating;
+                let is_heavy =
+                    reads_in_commit || !mirror.writer.has_index() && !mirror.checkpoint.is_history;
+                let turn = (is_heavy && !mirror.writer.is_small()).then(|| memory.lock());
                 step()?;
                 mirror.settle(entry, next_offset - 1)?;
+                let _turn = turn.filter(|_| reads_in_commit);
                 mirror.commit(entry, end)
             },
         )?;
