@@ -47,8 +47,8 @@ impl Catalog {
     /// Returns an object with the stamp of each selected table.
     pub(crate) async fn stamps(&self, settings: &Settings) -> Result<Value, ConnectorError> {
         let doing = "reading the tables' stamps";
-        // The estimates of recursive queries are high enough to cause a compilation.
-        self.statement(doing, "SET jit = off").await?;
+        // Wrong estimates of the recursive parts would cause a compilation, or quadratic joins.
+        self.statement(doing, "SET jit = off; SET enable_nestloop = off").await?;
         let rows = self.rows(doing, STAMPS, &[&settings.publication]).await?;
         let selected = rows.iter().filter(|row| {
             std::iter::zip(row.get::<_, Vec<&str>>(3), row.get::<_, Vec<&str>>(4))
