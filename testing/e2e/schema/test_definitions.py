@@ -209,6 +209,19 @@ class Definitions(CutoverTest):
         source.run("UPDATE plain SET n = 1; INSERT INTO keyed (id) VALUES (3)")
         self.assert_moves(source, target)
 
+    def test_an_update_under_a_generated_key_has_a_remedy(self) -> None:
+        source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)")
+        source.run("""CREATE TABLE t (n int, mail text, low text GENERATED ALWAYS AS (lower(mail)) STORED PRIMARY KEY);
+            INSERT INTO t VALUES (0, 'A')""")
+        self.replicate(source, target)
+        source.run("UPDATE t SET n = 1")
+        self.assertIn("source of public.t REPLICA IDENTITY FULL", self.replicate(source, target, exit_code=1))
+        source.run("ALTER TABLE t REPLICA IDENTITY FULL; UPDATE t SET n = 2")
+        self.shell(f"highwater connector patch {source.name}-sink errors.tolerance=all")
+        self.shell(f"highwater snapshot {source.name} public.t")
+        self.replicate(source, target)
+        self.assertEqual(target.run("TABLE t"), "2|A|a")
+
     def test_a_later_table_is_dropped_with_its_view(self) -> None:
         source, target = self.begin("CREATE TABLE first (id int PRIMARY KEY)")
         source.run("CREATE TABLE t (id int PRIMARY KEY); CREATE VIEW v AS TABLE t")

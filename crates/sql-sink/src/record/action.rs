@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::shape::COORDINATES;
 use super::{Action, Cell, Event, Row, Shape};
-use crate::error::{Result, unreadable};
+use crate::error::{Result, SinkError, unreadable};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
 
 /// Replaces the placeholders that the `hw.states` header lists with `Cell::Missing`.
@@ -73,8 +73,7 @@ fn write(
         return Ok(Action::Insert(after));
     }
     if shape.key.is_empty() {
-        let no_key = "the update has neither a key nor the old row, so its row cannot be found";
-        let before = before.ok_or_else(|| unreadable(no_key))?;
+        let before = before.ok_or_else(|| without_old_row(settings, shape))?;
         return Ok(Action::Update { before: Some(before), after, inserts: false });
     }
     let moved = before.filter(|_| moves);
@@ -82,6 +81,19 @@ fn write(
         true => Action::Update { before: moved, after, inserts },
         false => Action::Upsert(after),
     })
+}
+
+fn without_old_row(settings: &Settings, shape: &Shape) -> SinkError {
+    let error =
+        unreadable("the update has neither a key nor the old row, so its row cannot be found");
+    if !(shape.is_from_postgres() && shape.is_described) || settings.key_mode == KeyMode::None {
+        return error;
+    }
+    // Before release 18, PostgreSQL leaves a generated key out of its stream.
+    error.with_remedy(format!(
+        "give the source of {} REPLICA IDENTITY FULL, skip the earlier updates, and read the table again",
+        shape.table
+    ))
 }
 
 fn delete(settings: &Settings, shape: &Shape, mut before: Row) -> Action {
