@@ -184,6 +184,20 @@ pub trait TaskStore: Send + Sync {
         Ok(())
     }
 
+    /// Reads as [`Self::read_newest_first`] does, and also passes each record's value of `header`.
+    /// The default implementation passes none.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    async fn read_newest_with_header(
+        &self,
+        topic: &str,
+        _header: &str,
+        take: &mut (dyn FnMut(LoggedRecord, Option<Bytes>) -> ControlFlow<()> + Send),
+    ) -> Result<(), ConnectorError> {
+        self.read_newest_first(topic, &mut |record| take(record, None)).await
+    }
+
     /// Starts a new [`Generation`], stores `offset` with it, and returns the generation. It may be
     /// called only during [`SourceTask::start`].
     ///
@@ -219,6 +233,15 @@ pub trait TaskStore: Send + Sync {
     fn tolerates_errors(&self) -> bool {
         false
     }
+
+    /// Returns true if the connector's transforms can keep values out of its records. The source must
+    /// then write no rows to its side topics, which bypass them. The default is false.
+    fn transforms_hide_values(&self) -> bool {
+        false
+    }
+
+    /// Counts a dead letter that the source writes itself, instead of calling [`Self::skip`].
+    fn count_dead_letter(&self) {}
 
     /// Reports a row that the source skips. The worker counts and logs the row, and writes it to
     /// the dead-letter topic if there is one.

@@ -182,6 +182,7 @@ impl DatabaseSource for MySqlSource {
         let gtids = cx.offset.gtids.as_ref().filter(|gtids| !gtids.is_empty());
         facts.extend(gtids.map(|gtids| ("gtids", gtids.to_string())));
         facts.extend(monitor.backlog.fact(at).into_iter().chain(monitor.facts()));
+        facts.extend(tracker.cascade_fact(cx));
         Status::new(activity, facts)
     }
 

@@ -260,6 +260,11 @@ impl Chain {
         self.links.iter().find(|link| link.hiding.is_some()).map(|link| link.name.as_str())
     }
 
+    /// Returns true if a change event still names its table in `source` after the transforms.
+    pub fn keeps_envelopes(&self) -> bool {
+        self.links.iter().all(|link| link.profile.keeps_envelope())
+    }
+
     /// Returns true if the transforms can mask, remove or drop data of a record's key.
     pub fn may_withhold_key(&self) -> bool {
         self.links.iter().any(|link| link.profile.may_withhold(RecordPart::Key))
@@ -494,6 +499,21 @@ mod tests {
                 expected,
                 "{option}"
             );
+        }
+    }
+
+    #[test]
+    fn only_a_reshaped_value_loses_its_envelope() {
+        for (class, option, text, is_kept) in [
+            ("@ExtractField$Key", "field", "id", true),
+            ("@ExtractField$Value", "field", "after", false),
+            ("@ReplaceField$Value", "exclude", "card", true),
+            ("@ReplaceField$Value", "exclude", "source", false),
+            ("@Flatten$Value", "delimiter", "_", false),
+        ] {
+            let option = format!("transforms.a.{option}");
+            let pairs = [("transforms", "a"), ("transforms.a.type", class), (&option, text)];
+            assert_eq!(Chain::new(&config(&pairs)).unwrap().keeps_envelopes(), is_kept, "{text}");
         }
     }
 

@@ -26,6 +26,10 @@ pub use source_tables::{Ancestors, Missing, REPORT, ReadState, SourceTables, pla
 /// The name of the header on a baseline's rows, marks and gaps.
 pub const HEADER: &str = "hw.baseline";
 
+/// The name of the source's fact that lists, as JSON, the tables whose rows a foreign key may have
+/// changed without records. They are stale only for consumers that do not repeat such actions.
+pub const CASCADED_FACT: &str = "cascaded_tables";
+
 /// Returns true if a record with these headers belongs to a baseline.
 #[inline]
 pub fn is_baseline(headers: &[(String, Bytes)]) -> bool {

@@ -18,7 +18,7 @@ use crate::schema::SchemaChange;
 /// that have no preceding delete record to name the table.
 pub const TABLE_HEADER: &str = "hw.table";
 
-/// The name of the header that accompanies [`TABLE_HEADER`]. It holds the names of an envelope's
+/// The name of a header on tombstones. It holds the names of an envelope's
 /// `source` as JSON, because equally named tables of several databases can share a topic.
 pub const SOURCE_HEADER: &str = "hw.source";
 

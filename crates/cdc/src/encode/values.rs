@@ -38,6 +38,22 @@ impl ValuesEncoder {
         Ok(image.finish()?)
     }
 
+    /// Lists the columns that a deleted row lacks as unavailable. A struct has NULL in them, which
+    /// a reader would take for their value.
+    pub(crate) fn note_absent<R: Row>(
+        &mut self,
+        table: &TableSchema,
+        row: R,
+        states: &mut ColumnStates,
+    ) -> Result<(), R::Error> {
+        for (index, column) in table.captured().filter(|(_, column)| column.is_optional) {
+            if row.cell(index, &mut self.scratch)? == crate::Cell::Absent {
+                states.unavailable.push(column.name.clone());
+            }
+        }
+        Ok(())
+    }
+
     /// Encodes a PostgreSQL logical decoding message as a record key and value. The value's
     /// `source` block is taken from `change`.
     pub(crate) fn message<R, S: SourceFields>(

@@ -108,13 +108,15 @@ impl RecordFactory {
             if self.has_debezium_defaults {
                 other_key = other_key.map(|key| self.encoder.payload(change.table, &key));
             }
+            let mut headers = with_baseline(self.context.0.clone(), change.origin.snapshot);
+            headers.extend(value.is_none().then(|| self.source_header(change)));
             out.push(SourceRecord {
                 // A keyless record stays in one partition, where a repeat of it is recognised.
                 partition: if self.route.is_per_table() && key.is_some() { None } else { Some(0) },
                 key,
                 value,
                 other_key: other_key.map(if part == 2 { OtherKey::Old } else { OtherKey::New }),
-                headers: with_baseline(self.context.0.clone(), change.origin.snapshot),
+                headers,
                 ..self.empty(change, part, states, position(last == Some(part as usize)))
             });
         }
@@ -129,18 +131,22 @@ impl RecordFactory {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), R::Error> {
         let mut messages = self.route.messages(&mut self.values, change)?;
+        if let (Op::Delete(row), Some(delete)) = (change.op, &mut messages[0]) {
+            self.values.note_absent(change.table, row, &mut delete.states)?;
+        }
         let last = messages.iter().rposition(Option::is_some);
         for (part, message) in (0..).zip(&mut messages) {
             let Some(Message { key, value, states, other_key }) = message.take() else { continue };
             let name = if part == 2 { OLD_KEY_HEADER } else { NEW_KEY_HEADER };
             let other_key = other_key.map(|value| Header { name: name.into(), value });
             let headers = other_key.into_iter().chain(self.context.1.iter().cloned()).collect();
+            let own = Vec::from_iter(value.is_none().then(|| self.source_header(change)));
             let [key, value] =
                 [key, value].map(|it| it.unwrap_or(SchemaAndValue::schemaless(Value::Null)));
             out.push(SourceRecord {
                 partition: (!self.route.is_per_table()).then_some(0),
                 values: Some(Box::new(RecordValues { key, value, headers })),
-                headers: with_baseline(Vec::new(), change.origin.snapshot),
+                headers: with_baseline(own, change.origin.snapshot),
                 ..self.empty(change, part, states, position(last == Some(part as usize)))
             });
         }

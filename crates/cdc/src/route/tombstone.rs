@@ -1,4 +1,5 @@
-//! Builds the tombstones that follow no delete, and must therefore name their table themselves.
+//! Names the table of a tombstone, which has no envelope. It may follow no delete, or compaction may
+//! remove that delete.
 
 use std::sync::Arc;
 
@@ -55,14 +56,20 @@ impl RecordFactory {
         record.hw.iter_mut().for_each(|hw| hw.part = 1);
 
         let [db, schema, table] = &truncate.table.names;
+        let name = qualified_name(if schema.is_empty() { db } else { schema }, table);
+        record.headers.extend([(TABLE_HEADER, name.into()), self.source_header(truncate)]);
+        Ok(())
+    }
+
+    pub(super) fn source_header<R, S: SourceFields>(
+        &self,
+        change: &Change<'_, R, S>,
+    ) -> (&'static str, Bytes) {
+        let [db, schema, table] = &change.table.names;
         let schema = Some(schema.as_str()).filter(|name| !name.is_empty());
         let mut names =
             Names { connector: self.connector, name: &self.server, db, schema, table, pdb: None };
-        truncate.source.write(&mut names);
-        record.headers.extend([
-            (TABLE_HEADER, qualified_name(schema.unwrap_or(db), table).into()),
-            (SOURCE_HEADER, serde_json::to_vec(&names).unwrap_or_default().into()),
-        ]);
-        Ok(())
+        change.source.write(&mut names);
+        (SOURCE_HEADER, serde_json::to_vec(&names).unwrap_or_default().into())
     }
 }

@@ -23,6 +23,11 @@ impl TableRead {
     pub const fn repeats_rows(self, settings: &SourceSettings) -> bool {
         self.is_repeat && !self.has_key && settings.skipped.delete
     }
+
+    /// Returns true if transforms keep the snapshot from removing the rows that it did not find.
+    pub fn keeps_vanished_rows(self, settings: &SourceSettings) -> bool {
+        CleanupRules::of(settings).keeps_vanished_rows(self)
+    }
 }
 
 /// The records that a snapshot writes before or after a table's rows, so that consumers can remove
@@ -83,6 +88,14 @@ impl CleanupRules {
     const fn replaces(self, read: TableRead) -> bool {
         // With deletes skipped, consumers keep the deleted rows on purpose.
         !(read.is_partial || read.is_repeat && self.skips_deletes)
+    }
+
+    /// Decides as [`TableRead::keeps_vanished_rows`] does.
+    pub fn keeps_vanished_rows(self, read: TableRead) -> bool {
+        read.is_repeat
+            && read.has_key
+            && self.replaces(read)
+            && self.after_last_row(read) == Cleanup::Nothing
     }
 
     /// Decides as [`before_first_row`] does.

@@ -71,6 +71,15 @@ impl Warnings {
         self.raise(REPEATED_ROWS, table, text);
     }
 
+    /// Raises the warning that transforms kept a new snapshot of `table` from writing tombstones.
+    pub fn raise_vanished_rows(&mut self, table: impl Display) {
+        let text = format!(
+            "the new snapshot of {table} removed no rows, because the connector has transforms; \
+             consumers may keep rows that the table no longer has"
+        );
+        self.raise("vanished rows", table, text);
+    }
+
     /// Returns the current warnings.
     pub fn texts(&self) -> impl Iterator<Item = String> {
         self.0.values().cloned()

@@ -13,6 +13,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
+use crate::decode::SOURCE_HEADER;
 use crate::route::TopicRegistry;
 use crate::schema::TableSchema;
 
@@ -37,9 +38,25 @@ pub struct Search {
     names: Option<[String; 3]>,
     /// The `source.name` of the table's records, if it is known.
     server: Option<String>,
+    pdb: Option<String>,
     is_shared: bool,
     position: String,
     generation: Generation,
+}
+
+#[derive(Deserialize)]
+struct Envelope {
+    source: Source,
+}
+
+#[derive(Deserialize)]
+struct Source {
+    connector: String,
+    name: Option<String>,
+    db: String,
+    schema: Option<String>,
+    table: String,
+    pdb: Option<String>,
 }
 
 impl Search {
@@ -53,7 +70,21 @@ impl Search {
     ) -> Self {
         let (topic, names) = (Arc::clone(table.topic()), Some(table.names.clone()));
         let server = topics.server.clone();
-        Self { is_shared: topics.is_shared(&topic), topic, server, names, position, generation }
+        Self {
+            is_shared: topics.is_shared(&topic),
+            topic,
+            server,
+            pdb: None,
+            names,
+            position,
+            generation,
+        }
+    }
+
+    /// Limits the search to one of Oracle's pluggable databases.
+    #[must_use]
+    pub fn in_pdb(self, pdb: Option<String>) -> Self {
+        Self { pdb, ..self }
     }
 
     /// Reads the table's topic, and sends to `found` the key of each row whose latest record is
@@ -86,12 +117,15 @@ impl Search {
     ) -> Result<Option<Vec<(i32, Bytes)>>, ConnectorError> {
         let (mut seen, mut bytes, mut vanished) = (HashSet::new(), 0, Vec::new());
         let mut delivered = HashSet::new();
-        let mut take = |record: LoggedRecord| {
+        let mut take = |record: LoggedRecord, header: Option<Bytes>| {
             let Some(key) = record.key.filter(&is_in_share) else {
                 return ControlFlow::Continue(());
             };
             let key = (record.partition, Bytes::copy_from_slice(&key));
-            if seen.insert(key.clone()) {
+            // Another table's record with an equal key does not replace this table's row.
+            if !seen.contains(&key) && !self.is_foreign(record.value.as_deref(), header.as_deref())
+            {
+                seen.insert(key.clone());
                 bytes += key.1.len() + 3 * size_of_val(&key);
                 let is_new = record.hw.is_some_and(|hw| {
                     hw.generation == self.generation && hw.position >= self.position
@@ -108,41 +142,38 @@ impl Search {
                 ControlFlow::Continue(())
             }
         };
-        store.read_newest_first(&self.topic, &mut take).await?;
+        store.read_newest_with_header(&self.topic, SOURCE_HEADER, &mut take).await?;
         vanished.retain(|(_, key): &(i32, Bytes)| !delivered.contains(payload(key)));
         Ok((bytes <= PASS_BYTES || seen.len() == 1).then_some(vanished))
+    }
+
+    /// Returns true if a record's envelope, or a tombstone's `header`, names another table.
+    fn is_foreign(&self, value: Option<&[u8]>, header: Option<&[u8]>) -> bool {
+        let source = match value {
+            Some(value) => serde_json::from_slice(payload(value)).map(|Envelope { source }| source),
+            None => serde_json::from_slice(header.unwrap_or_default()),
+        };
+        source.is_ok_and(|source| !self.is_named_by(&source))
+    }
+
+    fn is_named_by(&self, source: &Source) -> bool {
+        let Some([database, schema, table]) = &self.names else { return true };
+        // A PostgreSQL database can be renamed, and is not part of the topic's name.
+        (source.db == *database || source.connector == "postgresql")
+            && source.schema.as_deref().unwrap_or_default() == schema
+            && source.table == *table
+            && source.name.as_ref().zip(self.server.as_ref()).is_none_or(|(name, own)| name == own)
+            && source.pdb.as_ref().zip(self.pdb.as_ref()).is_none_or(|(name, own)| name == own)
     }
 
     /// Returns true if the record with this value belongs to the searched table. The topic may also
     /// contain other tables' records, because of a name collision, an earlier transform or another
     /// connector.
     fn is_own(&self, value: &[u8]) -> bool {
-        #[derive(Deserialize)]
-        struct Envelope {
-            source: Source,
-        }
-        #[derive(Deserialize)]
-        struct Source {
-            connector: String,
-            name: Option<String>,
-            db: String,
-            schema: Option<String>,
-            table: String,
-        }
-        let Some([database, schema, table]) = &self.names else { return true };
         let value = payload(value);
         match serde_json::from_slice(value) {
-            Ok(Envelope { source }) => {
-                // A PostgreSQL database can be renamed, and is not part of the topic's name.
-                (source.db == *database || source.connector == "postgresql")
-                    && source.schema.unwrap_or_default() == *schema
-                    && source.table == *table
-                    && source
-                        .name
-                        .as_ref()
-                        .zip(self.server.as_ref())
-                        .is_none_or(|(name, own)| name == own)
-            }
+            _ if self.names.is_none() => true,
+            Ok(Envelope { source }) => self.is_named_by(&source),
             // A transform removed the envelope, and may have merged tables.
             Err(_) if value.starts_with(br#"{""#) => false,
             // Formats such as Avro cannot be read here.
@@ -163,7 +194,7 @@ pub async fn find(
     found: mpsc::Sender<Vanished>,
 ) {
     let (position, generation) = began;
-    Search { topic, names: None, server: None, is_shared: false, position, generation }
+    Search { topic, names: None, server: None, pdb: None, is_shared: false, position, generation }
         .run(store, found)
         .await;
 }
@@ -237,5 +268,20 @@ mod tests {
         assert!(search(names, &["own"]).is_own(&avro));
         assert!(!search(names, &["old"]).is_own(&avro));
         assert!(!search(names, &[]).is_own(br#"{"id":1,"source":"web"}"#));
+    }
+
+    #[test]
+    fn only_a_record_that_names_another_table_is_passed_over() {
+        let search = search(["d", "s", "t"], &[]).in_pdb(Some("A".to_owned()));
+        for (pdb, is_foreign) in [("A", false), ("B", true)] {
+            let names = format!(r#""db":"d","schema":"s","table":"t","pdb":"{pdb}""#);
+            let header = format!(r#"{{"connector":"oracle",{names}}}"#);
+            assert_eq!(
+                search.is_foreign(Some(envelope("oracle", &names).as_bytes()), None),
+                is_foreign
+            );
+            assert_eq!(search.is_foreign(None, Some(header.as_bytes())), is_foreign);
+        }
+        assert!(!search.is_foreign(None, None) && !search.is_foreign(Some(br#"{"id":1}"#), None));
     }
 }

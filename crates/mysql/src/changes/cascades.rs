@@ -1,5 +1,6 @@
-//! Keeps running snapshots correct when a change runs foreign key actions that are not logged.
+//! Notes the foreign key actions that are not logged, and keeps running snapshots correct.
 
+use highwater_cdc::apply::reached_keys;
 use highwater_cdc::source::Name as _;
 use highwater_connector::{Cascade, CascadeColumn, KeyAction};
 
@@ -52,6 +53,26 @@ fn read_again(cx: &mut Context, name: &TableName) {
 }
 
 impl Delivery<'_> {
+    /// Stores the tables that `change` may alter through foreign keys.
+    pub(super) fn note_cascades(
+        &mut self,
+        cascades: &[Cascade],
+        layout: &Layout,
+        change: Images<'_>,
+    ) {
+        for (first, key) in cascades.iter().enumerate() {
+            if Some(&key.parent_id) != layout.definition.id.as_ref() || !acts(key, layout, change) {
+                continue;
+            }
+            for index in reached_keys(&Vec::from_iter(cascades), first) {
+                let id = &cascades[index].table_id;
+                if !self.cx.state.header().own.cascaded.contains(id) {
+                    self.cx.state.header_mut().own.cascaded.insert(id.clone());
+                }
+            }
+        }
+    }
+
     /// Queues a new snapshot of each child table for which consumers cannot reproduce the foreign
     /// key actions that `change` triggers.
     ///

@@ -137,11 +137,16 @@ impl Delivery<'_> {
                         .filter(|record| record.hw.is_some())
                         .for_each(|record| record.headers.push(header.clone()));
                 }
-                if rows.checks_foreign_keys
-                    && !self.cx.jobs.is_idle()
-                    && !self.cx.shared().is_per_table
-                {
-                    self.cascade_during_snapshots(&mapped.cascades, layout, logged, is_delivered);
+                if rows.checks_foreign_keys && !self.cx.shared().is_per_table {
+                    self.note_cascades(&mapped.cascades, layout, logged);
+                    if !self.cx.jobs.is_idle() {
+                        self.cascade_during_snapshots(
+                            &mapped.cascades,
+                            layout,
+                            logged,
+                            is_delivered,
+                        );
+                    }
                 }
             }
             if is_signal {

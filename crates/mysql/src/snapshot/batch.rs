@@ -16,7 +16,7 @@ use crate::offset::Location;
 use crate::output::{SourceBlock, Table};
 use crate::schema::Layout;
 use crate::source::Context;
-use crate::tracking::{Began, Intent, Job, Reach, next_point, table_read};
+use crate::tracking::{Began, Intent, Job, Reach, forget_cascades, next_point, table_read};
 
 /// A writer for the records of one snapshot step, such as one chunk of rows. All these records
 /// share one source position.
@@ -55,9 +55,14 @@ impl Batch {
             let reach = std::mem::replace(&mut job.cursor.reach, reach);
             job.cursor.intent = Some(Intent { point: point.clone(), generation, reach });
         });
-        cx.checkpoint().await?;
         let job = cx.jobs.job(&table.name).cloned().unwrap_or_default();
         let read = table_read(&job, cx.shared(), table.schema.key_columns().next().is_some());
+        let replaces =
+            !job.is_baseline() && before_first_row(cx.shared(), read) == Cleanup::BeginMark;
+        if replaces && job.cursor.began.is_none() {
+            forget_cascades(cx, &table.name);
+        }
+        cx.checkpoint().await?;
         let (location, stamp, position) =
             (location.clone(), Stamp::new(point.clone()), cx.position());
         let repair = Repair::of_job(&job);
@@ -111,6 +116,9 @@ impl Batch {
         cx.jobs.change_job(&name, |stored| *stored = job);
         if is_last && read.repeats_rows(cx.shared()) {
             cx.warnings.raise_repeated_rows(&name);
+        }
+        if is_last && read.keeps_vanished_rows(cx.shared()) {
+            cx.warnings.raise_vanished_rows(&name);
         }
         if is_last && cleanup != Cleanup::Tombstones {
             cx.jobs.end(&name, Ending::Completed, None);

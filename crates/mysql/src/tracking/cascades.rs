@@ -1,7 +1,10 @@
 //! Lists the cascading foreign keys that a change to a table can trigger. Consumers need the list
 //! because the server logs no row events for cascades.
 
-use highwater_connector::{Cascade, CascadeColumn};
+use std::collections::BTreeSet;
+
+use highwater_cdc::baseline::CASCADED_FACT;
+use highwater_connector::{Cascade, CascadeColumn, Fact};
 
 use super::Tracker;
 use crate::name::TableName;
@@ -33,7 +36,42 @@ pub(crate) fn awaits_parent(cx: &Context, name: &TableName) -> bool {
         })
 }
 
+/// Forgets the foreign key actions on a table, because a snapshot replaces its rows.
+pub(crate) fn forget_cascades(cx: &mut Context, name: &TableName) {
+    let id = stored(cx, name).and_then(|table| table.id.clone());
+    if let Some(id) = id.filter(|id| cx.state.header().own.cascaded.contains(id)) {
+        cx.state.header_mut().own.cascaded.remove(&id);
+    }
+}
+
 impl Tracker {
+    /// Lists the tables that a foreign key action may have changed since their last snapshot.
+    pub(crate) fn cascade_fact(&self, cx: &Context) -> Option<Fact> {
+        // The changes of an uncaptured table are not read, so its descendants are always listed.
+        let mut tables = BTreeSet::new();
+        loop {
+            let known = tables.len();
+            for name in &self.cascading {
+                let mut keys = stored(cx, name).into_iter().flat_map(|table| &table.foreign_keys);
+                if keys.any(|key| stored(cx, &key.parent).is_none() || tables.contains(&key.parent))
+                {
+                    tables.insert(name);
+                }
+            }
+            if tables.len() == known {
+                break;
+            }
+        }
+        let ids = &cx.state.header().own.cascaded;
+        if !ids.is_empty() {
+            tables.extend(cx.state.tables().iter().filter_map(|(name, known)| {
+                ids.contains(known.definition()?.id.as_ref()?).then_some(name)
+            }));
+        }
+        let names: serde_json::Value = tables.iter().map(ToString::to_string).collect();
+        (!tables.is_empty()).then(|| (CASCADED_FACT, names.to_string()))
+    }
+
     /// Returns the cascading foreign keys that a change to the table `name` can trigger in captured
     /// tables, including chains of cascades.
     pub(super) fn cascades(&self, cx: &Context, name: &TableName) -> Vec<Cascade> {

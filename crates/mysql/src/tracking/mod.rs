@@ -26,7 +26,7 @@ use highwater_cdc::filter::work_table_notice;
 use crate::catalog::Catalog;
 use crate::name::TableName;
 use crate::source::Context;
-pub(crate) use cascades::awaits_parent;
+pub(crate) use cascades::{awaits_parent, forget_cascades};
 pub(crate) use describe::{Era, next_point};
 pub(crate) use known::Known;
 pub(crate) use listing::{Captured, Vantage};

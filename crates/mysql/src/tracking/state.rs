@@ -27,6 +27,10 @@ pub struct Header {
     /// added. Their later changes were skipped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) finished: BTreeSet<TableName>,
+    /// The ids of the tables that a foreign key action may have changed since their last snapshot
+    /// for all consumers began.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) cascaded: BTreeSet<String>,
 }
 
 /// The range of primary keys for which a table's binlog changes are delivered. Changes to other

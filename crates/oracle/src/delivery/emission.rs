@@ -85,6 +85,8 @@ pub struct Emission {
     /// The event counts for the transaction metadata records. `None` if transaction metadata is
     /// off.
     metadata: Option<side::Transaction>,
+    /// The table of the last change, if that became a dead letter.
+    pub(crate) incomplete: Option<Arc<crate::TableName>>,
 }
 
 impl Emission {
@@ -178,6 +180,7 @@ impl Delivery {
             split: Split::new(self.output.split, committed.count),
             halves: BTreeSet::new(),
             upcoming: None,
+            incomplete: None,
             committed,
             positions,
         }
@@ -388,6 +391,7 @@ impl Delivery {
             record.boundary = false;
             out.push(record);
         }
+        emission.incomplete = Some(Arc::clone(&change.table));
         self.end(emission, (2, 0), now_ms, out);
         Ok(())
     }

@@ -167,7 +167,19 @@ impl<O: RecordOutput> Engine<O> {
                     emission.reposition(at(positions.rebased(&self.progress.position().base)));
                 }
             }
+            let first = self.records.len();
             let delivered = self.deliver_change(&mut emission, &positions, now_ms)?;
+            if let Some(table) = emission.incomplete.take() {
+                self.mark_stale(&table);
+                // The position that covers the dead letter must also hold the mark.
+                let marked = at(positions.rebased(&self.progress.position().base));
+                let dead_letters = &self.delivery.own_topics().dead_letters;
+                let added = self.records.iter_mut().skip(first);
+                for record in added.skip_while(|record| record.topic != *dead_letters) {
+                    record.position = marked(emission.index());
+                }
+                emission.reposition(marked);
+            }
             if delivered == Delivered::Whole {
                 self.end_delivery();
                 return Ok(());

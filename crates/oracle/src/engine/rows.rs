@@ -224,6 +224,7 @@ impl<O: RecordOutput> Engine<O> {
         // Without a layout, assume that the table has excluded columns.
         let has_excluded = self.settings.output.has_transforms()
             || version.is_none_or(|version| self.layouts.has_excluded(version));
+        self.mark_stale(&table);
         let position = self.safe();
         let letter = DeadLetter::unsupported(row, &table, has_excluded);
         self.records.push(self.delivery.dead_letter(&letter, position, now_ms()));

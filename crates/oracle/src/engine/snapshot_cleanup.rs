@@ -50,6 +50,9 @@ impl<O: RecordOutput> Engine<O> {
             self.warnings.raise_repeated_rows(table.table);
         }
         let read = TableRead { is_partial: false, is_repeat, has_key };
+        if output.has_tombstones && rules.keeps_vanished_rows(read) {
+            self.warnings.raise_vanished_rows(table.table);
+        }
         match (edge, rules.after_last_row(read)) {
             (SnapshotEdge::Begin, _) => rules.before_first_row(read),
             // Consumers of a connector without tombstones need not expect a null value.
@@ -84,6 +87,7 @@ impl<O: RecordOutput> Engine<O> {
         let Some(start) = start else { return Ok(()) };
         let search =
             self.delivery.search((table, &start), &self.layouts, position, &mut self.records)?;
+        let search = search.in_pdb(table.table.pdb.clone());
         self.flush()?;
         let Some(topics) = &self.topic_search else { return Ok(()) };
         let (mut found, mut indexes) = (topics.start(position.offset(), search, start), 0..);

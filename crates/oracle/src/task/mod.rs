@@ -41,6 +41,7 @@ pub(crate) struct OracleTask {
     sessions: Arc<dyn Sessions>,
     engine: Option<EngineThread>,
     action_query: Option<ActionQuery>,
+    store: Option<Arc<dyn TaskStore>>,
     /// The database and incarnation to which the position belongs.
     identity: Option<Identity>,
 }
@@ -52,7 +53,18 @@ impl OracleTask {
             sessions,
             engine: None,
             action_query: None,
+            store: None,
             identity: None,
+        }
+    }
+
+    fn count_dead_letters(&self, items: &[SourceItem]) {
+        let Some(store) = &self.store else { return };
+        for item in items {
+            if matches!(item, SourceItem::Record(it) if it.topic == self.settings.topics.dead_letters)
+            {
+                store.count_dead_letter();
+            }
         }
     }
 
@@ -139,6 +151,17 @@ impl SourceTask for OracleTask {
         mut start: Start,
         store: Arc<dyn TaskStore>,
     ) -> Result<(), ConnectorError> {
+        if store.transforms_hide_values() {
+            // The journal holds redo SQL, which no transform can mask.
+            let journal = &mut Arc::make_mut(&mut self.settings).journal;
+            journal.threshold = Duration::MAX;
+            journal.threshold_changes = u64::MAX;
+            tracing::warn!(
+                "long transactions are not journaled, because transforms hide values; retain the \
+                 redo of the longest transaction"
+            );
+        }
+        self.store = Some(Arc::clone(&store));
         if let Some(offset) = self.offset_for_takeover(&start).await? {
             // Once a table is described, a start no longer counts as a takeover.
             store.store(&offset).await?;
@@ -179,6 +202,7 @@ impl SourceTask for OracleTask {
             Ok(items) if items.is_empty() => Err(self.ended().await),
             Ok(mut items) => {
                 self.settings.batch.join(&mut items);
+                self.count_dead_letters(&items);
                 Ok(items)
             }
             // The timeout loses nothing, because unreceived items stay in the queue.
@@ -197,6 +221,7 @@ impl SourceTask for OracleTask {
 
     async fn stop(&mut self) {
         self.action_query = None;
+        self.store = None;
         if let Some(engine) = self.engine.take() {
             engine.end(self.settings.shutdown_timeout).await;
         }

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use highwater_cdc::task::vanished::{Search, Vanished};
 use highwater_connector::{ConnectorError, LoggedRecord, OwnRecord, SourceOffset, TaskStore};
 use tokio::runtime::Handle;
@@ -71,17 +72,18 @@ impl TaskStore for InterleavedLog {
         self.store.read_back(topic, from, take).await
     }
 
-    async fn read_newest_first(
+    async fn read_newest_with_header(
         &self,
         topic: &str,
-        take: &mut (dyn FnMut(LoggedRecord) -> ControlFlow<()> + Send),
+        header: &str,
+        take: &mut (dyn FnMut(LoggedRecord, Option<Bytes>) -> ControlFlow<()> + Send),
     ) -> Result<(), ConnectorError> {
-        let mut each = |mut record: LoggedRecord| {
+        let mut each = |mut record: LoggedRecord, value| {
             if let Some(hw) = record.hw.as_mut().filter(|hw| self.start.precedes_change(hw)) {
                 hw.position = self.start.position();
             }
-            take(record)
+            take(record, value)
         };
-        self.store.read_newest_first(topic, &mut each).await
+        self.store.read_newest_with_header(topic, header, &mut each).await
     }
 }

@@ -478,6 +478,9 @@ impl Incremental {
         if (TableRead { is_repeat, ..read }).repeats_rows(&self.settings) {
             delivery.warnings.raise_repeated_rows(&active.name);
         }
+        if (TableRead { is_repeat, ..read }).keeps_vanished_rows(&self.settings) {
+            delivery.warnings.raise_vanished_rows(&active.name);
+        }
         let cleanup = after_last_row(&self.settings, read);
         // Emptying a name that a partitioned table has taken would remove its partitions' rows.
         let description = description.filter(|table| !delivery.describes_merged_root(table));

@@ -76,30 +76,33 @@ impl TopicTables {
         }
         let original = &record.original;
         let seen = || self.0.get(&original.from.topic).into_iter().flatten();
-        // If the sink's transforms remove the envelopes, the topic names the target table.
+        let named = header(original, TABLE_HEADER).map(String::from_utf8_lossy);
+        let hw = hw_header(&original.headers);
+        let id = DeleteId::of(original, hw.as_ref());
+        let generation = hw.map(|hw| hw.generation);
+        let of_generation = || {
+            seen().filter(|(_, it)| generation.zip(it.generation).is_none_or(|(own, it)| own == it))
+        };
+        // Another connector's records can lie between a delete and its tombstone.
+        let mut deletes =
+            of_generation().filter_map(|(_, it)| it.deleted.get(&original.from.partition));
+        if named.is_none() && deletes.any(|delete| *delete == id) {
+            return Ok(None);
+        }
+        // If the sink's transforms remove the envelopes, the topic names the target table. The worker
+        // then removes the header from the converted record.
         let has_envelopes = record.is_raw()
+            || record.headers.iter().any(|it| &*it.name == SOURCE_HEADER)
             || seen().any(|(source, _)| source.table.is_some())
             || table_name(settings, &record.topic, &SourceNames::default()).is_err();
         if let Some(json) = header(original, SOURCE_HEADER).filter(|_| has_envelopes) {
             let invalid = |_| unreadable(format!("the header {SOURCE_HEADER} is not readable"));
             return serde_json::from_slice(json).map(Some).map_err(invalid);
         }
-        let named = header(original, TABLE_HEADER).map(String::from_utf8_lossy);
-        let hw = hw_header(&original.headers);
-        let id = DeleteId::of(original, hw.as_ref());
-        let generation = hw.map(|hw| hw.generation);
         let mut candidates = Vec::new();
-        for (source, latest) in seen() {
-            if generation.zip(latest.generation).is_some_and(|(own, other)| own != other) {
-                continue;
-            }
-            let deleted = latest.deleted.get(&original.from.partition);
+        for (source, _) in of_generation() {
             candidates.push(match &named {
                 Some(table) if source.table.is_some() => source.with_table(table),
-                // Another connector's records can lie between a delete and its tombstone.
-                None if deleted == Some(&id) => {
-                    return Ok(None);
-                }
                 _ => source.clone(),
             });
         }
@@ -161,7 +164,7 @@ mod tests {
     #[test]
     fn the_header_outranks_earlier_records() {
         let headers = [(SOURCE_HEADER, r#"{"db":"b","schema":"s","table":"t"}"#)];
-        for earlier in [&[][..], &[("a", true)]] {
+        for earlier in [&[][..], &[("a", false)]] {
             assert_eq!(database(BY_DATABASE, earlier, &headers).unwrap().unwrap(), "b");
         }
     }

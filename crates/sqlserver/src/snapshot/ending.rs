@@ -44,6 +44,9 @@ impl SqlServer {
         if read.repeats_rows(&self.settings.source) {
             self.context.warnings.raise_repeated_rows(&table.name);
         }
+        if read.keeps_vanished_rows(&self.settings.source) {
+            self.context.warnings.raise_vanished_rows(&table.name);
+        }
         if table.layout.key.is_empty() {
             self.session.clock = Clock::read(&mut self.session.connection, &self.settings).await?;
         }

@@ -94,6 +94,16 @@ impl Profile {
         Some(Self { kind, place, hidden, read, has_paths, row_copies, selects })
     }
 
+    /// Returns true if a change event still names its table in `source` after the transform.
+    pub(crate) fn keeps_envelope(&self) -> bool {
+        match self.kind {
+            "EventRouter" | "ExtractNewDocumentState" | "ExtractNewRecordState" => false,
+            _ if self.place != RecordPart::Value => true,
+            "Flatten" | "HoistField" => false,
+            _ => !self.selects && !self.hidden.iter().chain(&self.read).any(|it| it == "source"),
+        }
+    }
+
     /// Returns true if the transform can keep data of a record's key or value out of its output.
     pub(crate) fn may_withhold(&self, part: RecordPart) -> bool {
         match self.kind {

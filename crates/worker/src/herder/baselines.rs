@@ -386,6 +386,8 @@ impl Baselines for Herder {
         for task in tasks.unwrap_or_default() {
             let stale = task["highwater"]["stale_tables"].as_array().into_iter().flatten();
             tables.extend(stale.filter_map(|entry| entry["table"].as_str()).map(str::to_owned));
+            let cascaded = task["highwater"]["facts"][baseline::CASCADED_FACT].as_str();
+            tables.extend(serde_json::from_str::<Vec<String>>(cascaded.unwrap_or("[]")).ok()?);
         }
         Some(tables)
     }

@@ -115,6 +115,9 @@ fn only_a_whole_read_removes_rows_and_only_if_deletes_are_delivered() {
     let mut transformed = settings(&[topics]);
     transformed.options.path = highwater_connector::RecordPath::Transformed;
     assert_eq!(after_last_row(&transformed, again), Nothing);
+    let keeps = [again, first, partial].map(|read| read.keeps_vanished_rows(&transformed));
+    assert_eq!(keeps, [true, false, false]);
+    assert!(!again.keeps_vanished_rows(&settings(&[topics])));
 }
 
 const BASELINE: &str = r#"{"id":"n","type":"baseline","data":{"tables":["s.t"]}}"#;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use highwater_cdc::decode::SOURCE_HEADER;
 use highwater_connector::text::shell_word;
 use highwater_connector::{
     CONNECTOR_NAME, ConnectorError, ErrorKind, Fact, Hw, Position, RecordKind, RecordValues,
@@ -224,6 +225,10 @@ impl Running {
     ) -> Result<Option<LockedWriter>, ConnectorError> {
         let Some(values) = record.values.take() else { return Ok(Some(writer)) };
         let (RecordValues { key, value, headers }, boundary) = (*values, record.boundary);
+        // A tombstone must not name a table that the topic's rows do not name.
+        if value.value.is_null() && !self.values()?.conversion.chain.keeps_envelopes() {
+            record.headers.retain(|(name, _)| *name != SOURCE_HEADER);
+        }
         let (own, hw, position) = writer.headers.prepare(record);
         let timestamp = hw.as_ref().and_then(|hw| hw.commit_time_us).map(|it| it.div_euclid(1_000));
         let (topic, partition) = (own.topic, own.partition);

@@ -48,7 +48,7 @@ pub(crate) struct RowSkipper {
     /// Whether the source's rows pass through converters, and so may have a format other than the
     /// JSON envelope.
     has_converters: bool,
-    transforms: Arc<Chain>,
+    pub(super) transforms: Arc<Chain>,
     redactor: Redactor,
     meter: Arc<TaskMetrics>,
     dead_letters: Option<(Mutex<DeadLetters>, RecordLimit)>,
@@ -101,6 +101,11 @@ impl RowSkipper {
 
     pub(crate) const fn is_tolerant(&self) -> bool {
         self.is_tolerant
+    }
+
+    pub(super) fn count(&self) {
+        self.meter.record_failures.one();
+        self.meter.skipped.one();
     }
 
     /// Skips a row that the source connector reports as undeliverable. The connector itself checks
@@ -240,8 +245,7 @@ impl RowSkipper {
             let letter = fitted(dead_letters.letter_of(record, &cause), *limit);
             dead_letters.write(letter).await?;
         }
-        self.meter.record_failures.one();
-        self.meter.skipped.one();
+        self.count();
         tracing::warn!(
             code = error.code,
             cause = error.what,

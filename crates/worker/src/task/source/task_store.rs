@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use highwater_cdc::decode::hw_header;
 use highwater_connector::{
     ConnectorError, Generation, LoggedRecord, OwnRecord, SkippedRow, SourceOffset, TaskStore,
@@ -86,11 +87,21 @@ impl TaskStore for WriterStore {
         topic: &str,
         take: &mut (dyn FnMut(LoggedRecord) -> ControlFlow<()> + Send),
     ) -> Result<(), ConnectorError> {
+        self.read_newest_with_header(topic, "", &mut |record, _| take(record)).await
+    }
+
+    async fn read_newest_with_header(
+        &self,
+        topic: &str,
+        header: &str,
+        take: &mut (dyn FnMut(LoggedRecord, Option<Bytes>) -> ControlFlow<()> + Send),
+    ) -> Result<(), ConnectorError> {
         let described =
             self.admin.describe_topic(topic).await.map_err(|error| log_error(&error))?;
         for partition in 0..described.map_or(0, |topic| topic.partitions) {
             let mut each = |ReadRecord { key, value, headers, .. }| {
-                take(LoggedRecord { partition, key, value, hw: hw_header(&headers) })
+                let record = LoggedRecord { partition, key, value, hw: hw_header(&headers) };
+                take(record, headers.into_iter().find(|(name, _)| name == header).map(|it| it.1))
             };
             read_backwards(&self.reader, topic, partition, &mut each).await?;
         }
@@ -125,6 +136,14 @@ impl TaskStore for WriterStore {
 
     fn tolerates_errors(&self) -> bool {
         self.skipper.is_tolerant()
+    }
+
+    fn transforms_hide_values(&self) -> bool {
+        self.skipper.transforms.may_withhold_value()
+    }
+
+    fn count_dead_letter(&self) {
+        self.skipper.count();
     }
 
     async fn skip(&self, row: SkippedRow) -> Result<(), ConnectorError> {
