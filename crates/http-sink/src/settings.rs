@@ -281,13 +281,12 @@ impl Settings {
     }
 
     pub(crate) fn needs_descriptions(&self) -> bool {
-        self.rewrites() || !self.rules.is_empty()
+        self.rewrites() || !self.rules.is_empty() || self.mode.is_some()
     }
 
     /// Returns true if a request depends on a change's table, operation or columns.
     pub(crate) fn reads_changes(&self) -> bool {
         self.needs_descriptions()
-            || self.mode.is_some()
             || self.body == Body::Row
             || self.path.is_some()
             || self.delete_method.is_some()

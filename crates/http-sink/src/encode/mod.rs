@@ -5,6 +5,7 @@
 //! the requests that stand for one row. `drift` warns of what those requests cannot express.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`.
 
+mod cascades;
 mod drift;
 mod events;
 mod rewrite;
@@ -12,7 +13,7 @@ mod row;
 mod schemas;
 mod selection;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,6 +51,9 @@ pub(crate) struct Encoder {
     pub(crate) drift: Drift,
     pub(crate) missed: MissedChanges,
     selection: Selection,
+    /// The partitions whose next message follows DDL that was not sent. It must wait for all earlier
+    /// ones, because a rename changes the order key of a row.
+    after_ddl: BTreeSet<TopicPartition>,
     /// For each table whose latest update or delete a rule could not decide, the warning.
     undecided: BTreeMap<String, String>,
     /// Whether the worker has called `reads_raw`, which it does only if the connector has no
@@ -89,6 +93,7 @@ impl Encoder {
             drift: Drift::default(),
             missed: MissedChanges::default(),
             selection: Selection::default(),
+            after_ddl: BTreeSet::new(),
             undecided: BTreeMap::new(),
             gets_raw: AtomicBool::new(false),
         })
@@ -135,6 +140,7 @@ impl Encoder {
         };
         let aliases = aliases.as_deref();
         self.note_undecided(&change, aliases);
+        self.note_cascades(original, &change, aliases);
         let messages = match self.select(original, &change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
             Selected::Record => self.of_change(record, topic_id, &change, aliases),
@@ -147,7 +153,15 @@ impl Encoder {
                 }
             }
         };
-        messages.map_err(EncodeError::BadRecord)
+        let mut messages = messages.map_err(EncodeError::BadRecord)?;
+        match messages.iter_mut().find(|message| !message.route.is_notice) {
+            Some(first) if self.after_ddl.remove(&original.from) => first.order_key = None,
+            None if change.operation == Operation::Ddl => {
+                _ = self.after_ddl.insert(original.from.clone())
+            }
+            _ => {}
+        }
+        Ok(messages)
     }
 
     /// Applies the rules and the mode, and notes what the receiver lacks as a result.
@@ -161,7 +175,9 @@ impl Encoder {
         let selected = match self.settings.mode {
             Some(Mode::Events) => {
                 let is_selected = rules.show(change, aliases);
-                self.missed.note((record, change), is_selected, is_resumed);
+                if is_selected {
+                    self.missed.note(change);
+                }
                 self.missed.note_merged((record, change), |gap| rules.show(gap, aliases));
                 return (is_selected && events::is_event(change)).into();
             }
@@ -169,6 +185,15 @@ impl Encoder {
             None => rules.show(change, aliases).into(),
         };
         let is_selected = selected != Selected::Nothing;
+        if let (Some(Mode::Copy), Some(table)) = (self.settings.mode, &change.table)
+            && self.undecided.contains_key(table)
+            && selected.is_partial_update(change)
+        {
+            self.drift.warn(format!(
+                "an update of {table} lacked its old row, so the receiver may have a row that is \
+                 incomplete or that the rules exclude"
+            ));
+        }
         if self.settings.is_per_row() {
             let replacement = match &selected {
                 Selected::Replacement(record) => decode(record),
@@ -185,6 +210,34 @@ impl Encoder {
     /// Notes that retention has deleted records of a topic before they were sent.
     pub(crate) fn note_lost_records(&mut self, topic: &str) {
         let warning = format!("retention deleted changes from topic {topic} before they were sent");
+        self.note_missed(warning);
+    }
+
+    fn note_cascades(
+        &mut self,
+        record: &LogRecord,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) {
+        let parent = self.settings.mode.and(aliases).and_then(|it| it.description.as_deref());
+        let Some(parent) = parent else { return };
+        for table in cascades::reached_tables(record, change, parent) {
+            // Like a gap, the action stands for any operation on any row of the child table.
+            let mut gap = ChangeEvent {
+                operation: Operation::Gap,
+                table: Some(table.to_owned()),
+                ..change.clone()
+            };
+            (gap.envelope.before, gap.envelope.after) = (None, None);
+            if self.settings.rules.show(&gap, self.schemas.newest.get(table)) {
+                self.note_missed(format!(
+                    "a foreign key may have changed rows of {table}, which the source does not log"
+                ));
+            }
+        }
+    }
+
+    fn note_missed(&mut self, warning: String) {
         match self.settings.mode {
             Some(Mode::Copy) => self.drift.warn(warning),
             Some(Mode::Events) | None => self.missed.warn(warning),

@@ -23,6 +23,8 @@ pub(super) struct Schemas {
     lineages: BTreeMap<String, Lineage>,
     cache: HashMap<Lookup, Option<Arc<Aliases>>>,
     pub(super) warnings: Vec<String>,
+    /// The other names of each table's newest version.
+    pub(super) newest: HashMap<String, Aliases>,
 }
 
 /// Returns the topic prefixes that the source of a trail or of a table's topic can have.
@@ -32,7 +34,13 @@ fn prefixes(topic: &str) -> Vec<&str> {
 
 impl Schemas {
     pub(super) fn new(settings: Arc<Settings>) -> Self {
-        Self { settings, lineages: BTreeMap::new(), cache: HashMap::new(), warnings: Vec::new() }
+        Self {
+            settings,
+            lineages: BTreeMap::new(),
+            cache: HashMap::new(),
+            warnings: Vec::new(),
+            newest: HashMap::new(),
+        }
     }
 
     pub(super) async fn open(
@@ -110,9 +118,12 @@ impl Schemas {
             // A new description can give earlier versions another name.
             self.cache
                 .retain(|lookup, aliases| aliases.is_none() || lookup.table.table == TOMBSTONES);
-            let tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
+            let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
             let warnings = rules::warnings(&self.settings.rules, &self.settings.masks, &tables);
             self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
+            tables.sort_by_key(|table| table.description.version);
+            self.newest =
+                tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
             break;
         }
         Ok(())

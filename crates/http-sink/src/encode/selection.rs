@@ -28,6 +28,20 @@ impl From<bool> for Selected {
     }
 }
 
+impl Selected {
+    /// Returns true if the update `change` reaches the receiver as a row that lacks values.
+    pub(super) fn is_partial_update(&self, change: &ChangeEvent<'_>) -> bool {
+        let is_partial =
+            |sent: &ChangeEvent<'_>| sent.operation != Operation::Delete && !sent.states.is_empty();
+        match self {
+            _ if change.operation != Operation::Update => false,
+            Self::Nothing => false,
+            Self::Record => is_partial(change),
+            Self::Replacement(record) => decode(record).is_some_and(|sent| is_partial(&sent)),
+        }
+    }
+}
+
 /// Applies rules so that the receiver has exactly the rows that they select.
 #[derive(Default)]
 pub(super) struct Selection {

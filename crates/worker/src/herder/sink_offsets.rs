@@ -55,6 +55,10 @@ impl Herder {
         self.check_group(pipeline).await?;
         self.ask_sink(pipeline, &wishes).await?;
         let mut record = self.sink_history_record(pipeline, &wishes, terms).await?;
+        let copies = self.shared.offsets.offset_copy_edits(&pipeline.name, |copy| {
+            wishes.get(&copy.at).copied().unwrap_or(Some(copy.offset))
+        });
+        record.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
         let refused = |error| refusal(pipeline, error);
         let (admin, group) = (&self.shared.cluster.admin, &pipeline.sink.consumer.group);
         let removed: BTreeSet<_> = wishes
@@ -93,6 +97,8 @@ impl Herder {
         let mut record = self.sink_history_record(pipeline, &wishes, terms).await?;
         let ends = self.shared.offsets.topic_ends_removals(&pipeline.name, |_| true);
         record.extend(Box::pin(ends).await.map_err(Refusal::Unread)?);
+        let copies = self.shared.offsets.offset_copy_edits(&pipeline.name, |_| None);
+        record.extend(Box::pin(copies).await.map_err(Refusal::Unread)?);
         admin.delete_group(group).await.map_err(|error| refusal(pipeline, error))?;
         self.clear_shortfall(&pipeline.name, None).await?;
         self.shared.journal.write(record).await.map_err(Refusal::Log)

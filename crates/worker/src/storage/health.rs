@@ -95,7 +95,7 @@ pub(crate) struct Reached {
     pub(crate) log_retention_seconds: Option<i64>,
 }
 
-fn owner(connector: &str) -> String {
+pub(super) fn owner(connector: &str) -> String {
     format!("{connector}\thighwater-health")
 }
 

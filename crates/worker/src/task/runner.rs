@@ -18,6 +18,7 @@ use super::overlong::Overlong;
 use super::remedy;
 use super::rotation::UsedSecrets;
 use super::shared::{Shared, StopSignal};
+use super::sink::group_expiry;
 use super::sink::lag_probe::{self, LagProbe};
 use super::sink::startup as sink_opening;
 use super::source::readers::Readers;
@@ -502,8 +503,11 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
         TaskPlan::Sink(pipeline) => {
             let used = active_topics.of_task(&pipeline.name, pipeline.task);
             shared.remove_dead_members(&pipeline.sink.consumer.group).await;
+            let restored = Box::pin(group_expiry::restore(&shared, &pipeline)).await;
+            let generations = restored.map_err(|error| log_error(&error))?;
             let mut task =
                 sink_opening::open(&pipeline, cluster, stopped, is_paused, shown).await?;
+            task.generations = generations;
             let fixing = task.fix_now(&shared, &pipeline.sink.consumer.subscription);
             Box::pin(fixing).await.map_err(|error| log_error(&error))?;
             if let Some(herder) = shared.baselines.get() {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use highwater_cdc::decode::{ChangeEvent, Operation};
+use highwater_cdc::decode::{ChangeEvent, Operation, SOURCE_HEADER};
 use highwater_cdc::defaults;
 use highwater_cdc::repair;
 use highwater_connector::{
@@ -34,7 +34,9 @@ impl RunningSink {
                 }
                 self.admits(&record).then_some(record).inspect(|it| self.check_default(it))
             });
-            self.batch = SinkBatch::of(records.collect());
+            let records: Vec<_> = records.collect();
+            self.note_moves(&records);
+            self.batch = SinkBatch::of(records.into());
         }
         self.pass();
     }
@@ -132,7 +134,11 @@ impl RunningSink {
             Ok(transformed) => {
                 self.batch.goes_on();
                 let original = self.batch.take();
-                if let (Some(original), Some(record)) = (original, transformed) {
+                if let (Some(original), Some(mut record)) = (original, transformed) {
+                    // A tombstone must not name a table that the transformed rows do not name.
+                    if original.value.is_none() && !self.conversion.chain.keeps_envelopes() {
+                        record.headers.retain(|header| &*header.name != SOURCE_HEADER);
+                    }
                     self.batch.ready(sink_record(original, record));
                 }
                 Ok(true)

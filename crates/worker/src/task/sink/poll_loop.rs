@@ -16,8 +16,10 @@ use tokio::time::{Instant, timeout};
 
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
+use super::group_expiry::UncopiedOffsets;
 use super::progress::SkipCount;
 use super::shortfall::KeptShortfall;
+use super::source_moves::{Generations, WebhookMode};
 use super::starts::Starts;
 use super::unconfirmed::Unconfirmed;
 use crate::config::{Stage, ToleranceDecision};
@@ -74,6 +76,9 @@ pub(crate) struct RunningSink {
     pub(super) has_read: bool,
     pub(super) starts: Starts,
     pub(super) shortfall: KeptShortfall,
+    pub(super) uncopied: UncopiedOffsets,
+    pub(super) webhook_mode: Option<WebhookMode>,
+    pub(crate) generations: Generations,
 }
 
 impl RunningSink {
@@ -115,6 +120,7 @@ impl RunningSink {
             Ok(()) => self.finish().await,
             Err(error) => {
                 self.keep_what_is_durable(&error).await;
+                self.copy_offsets().await;
                 Err(error)
             }
         };
@@ -208,6 +214,9 @@ impl RunningSink {
         if is_asked || self.flushed.elapsed() >= self.flush_interval {
             self.flush().await?;
         }
+        if self.uncopied.is_due() {
+            self.copy_offsets().await;
+        }
         self.follow_starts()?;
         self.report().boxed().await
     }
@@ -260,6 +269,7 @@ impl RunningSink {
 
     async fn let_go(&mut self, partitions: Vec<TopicPartition>) {
         self.confirm();
+        self.copy_offsets().await;
         self.starts.close(&partitions);
         self.unconfirmed.close(&partitions);
         self.task.close(&partitions).await;
@@ -345,6 +355,7 @@ impl RunningSink {
         let committed = self.consumer.commit(&due).await.map_err(|error| log_error(&error))?;
         if committed == Commit::Stored {
             self.context.tracker().committed(&due);
+            self.uncopied.add(due);
         }
         Ok(())
     }

@@ -22,6 +22,10 @@ impl KeptShortfall {
         Self { current: Shortfall { was_earliest: is_earliest, ..kept }, is_unstored }
     }
 
+    pub(super) fn add(&mut self, difference: Fact) {
+        self.is_unstored |= self.current.add_facts(&[difference]);
+    }
+
     /// Adds the differences of earlier runs to a task's facts and warnings.
     pub(super) fn complete(&self, facts: &mut Vec<Fact>) {
         for (name, text) in &self.current.facts {

@@ -37,6 +37,8 @@ pub(super) struct StartSearch {
     pub(super) asks_for_history: bool,
     /// Whether `auto.offset.reset` starts a new sink at the oldest record.
     pub(super) resets_to_earliest: bool,
+    /// Whether the sink starts from snapshots even if the trail has lost no record.
+    pub(super) needs_snapshots: bool,
     /// The ends that the topic had when the sink first started with `begin=now`.
     pub(super) first_ends: Option<TopicEnds>,
     /// The sentence for the task's status.
@@ -123,7 +125,7 @@ impl StartSearch {
                 let takes_history =
                     own == Begin::Earliest && !self.baselines()?.follows_readers(topic);
                 if !has_hidden
-                    && (takes_history || earliest == 0)
+                    && (takes_history || earliest == 0 && !self.needs_snapshots)
                     && !self.misses_direct_copy(committed).await?
                 {
                     return Ok(PartitionStart::default());

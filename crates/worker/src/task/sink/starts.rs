@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use tracing::Instrument as _;
 
 use super::poll_loop::RunningSink;
+use super::source_moves::WebhookMode;
 use super::start_search::{PartitionStart, StartSearch};
 use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::UNFINISHED;
@@ -182,6 +183,7 @@ impl RunningSink {
             is_rewound,
             asks_for_history: self.starts.configured == Some(Begin::Earliest),
             resets_to_earliest: self.starts.wants_history,
+            needs_snapshots: self.webhook_mode == Some(WebhookMode::Copy),
             first_ends: self.starts.first_ends.get(&*partition.topic).cloned(),
             activity: sender,
         };

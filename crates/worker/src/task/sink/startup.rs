@@ -11,9 +11,11 @@ use tokio::time::Instant;
 
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
+use super::group_expiry::{UncopiedOffsets, has_copies};
 use super::poll_loop::RunningSink;
 use super::progress::SkipCount;
 use super::reporter::Reporter;
+use super::source_moves::WebhookMode;
 use super::starts::Starts;
 use super::unconfirmed::Unconfirmed;
 use crate::plan::SinkPipeline;
@@ -84,6 +86,9 @@ pub(crate) async fn open(
         skips,
         has_read: false,
         shortfall: Default::default(),
+        uncopied: UncopiedOffsets::new(has_copies(pipeline)),
+        webhook_mode: WebhookMode::of(pipeline),
+        generations: Default::default(),
         takes_repairs: matches!(pipeline.config.text("write.mode"), "mirror" | "soft_delete"),
         starts: Starts::new(sink.begin, matches!(sink.consumer.reset, OffsetReset::Earliest)),
     })
