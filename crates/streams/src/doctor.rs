@@ -51,6 +51,9 @@ fn of_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Finding> {
         let effect = match code {
             Warning::UNDECIDABLE => "clients receive records that the rule was meant to leave out",
             Warning::REVEALS_VALUE => "clients learn something about values that a mask hides",
+            Warning::SHARD_KEY => {
+                "a row's changes can reach another shard than the one that has it"
+            }
             Warning::AMBIGUOUS => "clients receive a table that the rule may not mean",
             _ => "a misspelt mask or rule delivers the values that it was meant to hide",
         };

@@ -65,18 +65,36 @@ pub(super) fn needs_catalog(column: &Column) -> bool {
         && (Comparison::of(column).is_textual() || is_user_defined(column))
 }
 
-fn is_user_defined(column: &Column) -> bool {
+pub(super) fn is_user_defined(column: &Column) -> bool {
     let oid = column.type_id.split_once(':').and_then(|(oid, _)| oid.parse().ok());
     oid >= Some(FIRST_USER_OID)
 }
 
-/// Checks a value of `columnValues`, which must be written as it appears in rows.
-pub(super) fn check_listed(column: &Column, value: &Value) -> Result<(), Doubt> {
+/// Checks that a value of `columnValues` is one that the column can have.
+pub(super) fn check_listed(
+    column: &Column,
+    facts: Option<&SourceColumn>,
+    value: &Value,
+) -> Result<(), Doubt> {
     let Some(text) = text(value) else { return Ok(()) };
-    match column.json_type.as_str() {
-        "number" => require(text.parse::<f64>().is_ok(), NUMBER),
-        "boolean" => require(text.parse::<bool>().is_ok(), BOOLEAN),
-        _ => Ok(()),
+    let test = |value| Test { column, facts, operand: Operand { value, is_bound: false } }.check();
+    let quoted = Value::from(text);
+    let checked = match (Comparison::of(column), column.json_type.as_str()) {
+        (Comparison::Exact | Comparison::Float, _) => test(value),
+        (_, "number") => require(text.parse::<f64>().is_ok(), NUMBER),
+        (_, "boolean") => require(text.parse::<bool>().is_ok(), BOOLEAN),
+        (Comparison::Bits, _) => require(
+            text.bytes().all(|digit| matches!(digit, b'0' | b'1'))
+                && column.source_type.ends_with(&format!("({})", text.len())),
+            Doubt::Operand("all of its binary digits, in double quotes"),
+        ),
+        // A number matches its own text.
+        _ => test(value).or_else(|_| test(&quoted)),
+    };
+    match checked {
+        // The list asks for the exact text, where the database may find more values equal.
+        Err(Doubt::Equality | Doubt::Collation | Doubt::Rounding) => Ok(()),
+        checked => checked,
     }
 }
 

@@ -57,6 +57,11 @@ impl Comparison {
         matches!(self, Self::Text | Self::PaddedText | Self::CaselessText | Self::Opaque)
     }
 
+    /// Returns true if one value can be written in several ways, such as 1.5 and 1.50.
+    pub(super) const fn has_notations(self) -> bool {
+        !matches!(self, Self::Text | Self::CaselessText | Self::Bits | Self::Opaque)
+    }
+
     /// Orders `value` relative to `operand`. Returns `None` if they cannot be compared.
     pub(super) fn order(self, value: &Value, operand: &Value) -> Option<Ordering> {
         let (left, right) = (text(value)?, text(operand)?);

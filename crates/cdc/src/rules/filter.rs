@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::comparison::Comparison;
 use super::condition::{Condition, Conditions, Match, RowValues};
 use super::fields::{Fields, MAX_LIST_ITEMS, list, parse_attribute};
 use super::lineage::{Aliases, DescribedTable};
@@ -455,10 +456,17 @@ impl Filter {
         let has = |(column, wanted): (&String, &Vec<Value>)| {
             let column = aliases.and_then(|aliases| aliases.renamed.get(column)).unwrap_or(column);
             let value = image.value(column).filter(|_| !change.lacks(column));
+            let value = value.or_else(|| aliases?.is_added_later(column).then_some("null"));
             let value = value.and_then(|value| serde_json::from_str(value).ok());
-            value
-                .and_then(|value| wanted.iter().map(|it| compare(it, &value)).max())
-                .unwrap_or(Match::Perhaps)
+            let Some(value) = value else { return Match::Perhaps };
+            let kind = aliases.and_then(|aliases| aliases.column(column)).map(Comparison::of);
+            let kind = kind.filter(|kind| kind.has_notations());
+            let results =
+                wanted.iter().map(|it| match kind.and_then(|kind| kind.equal(&value, it)) {
+                    Some(is_equal) => is_equal.into(),
+                    None => compare(it, &value),
+                });
+            results.max().unwrap_or(Match::Perhaps)
         };
         self.column_values.iter().map(has).min().unwrap_or(Match::Yes)
     }

@@ -25,7 +25,11 @@ impl FollowedNames {
         // A migration that is rolled back returns a name which another table has had since.
         let last = id.and_then(|id| self.holders.insert(name.to_owned(), id.to_owned()));
         if !names.contains(name) || last.is_some_and(|last| Some(last.as_str()) != id) {
-            names = self.by_name.get(name).cloned().unwrap_or(names);
+            if let Some(taken) = self.by_name.get(name) {
+                // A table that is set aside, as `audit_old`, replaces nothing.
+                names.retain(|own| name.starts_with(own.as_str()));
+                names.extend(taken.iter().cloned());
+            }
             names.insert(name.to_owned());
         }
         self.by_name.insert(name.to_owned(), names.clone());
@@ -54,6 +58,7 @@ mod tests {
             ("1a 2t 1o 2a 2t 1a", "a"),
             ("1a 2b 1t 2a 1b", "b"),
             ("1a 1o 2a 2o", "ao"),
+            ("1ao 2a 2ao", "aao"),
         ] {
             let mut followed = FollowedNames::default();
             let mut names = Names::new();

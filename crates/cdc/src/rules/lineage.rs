@@ -6,7 +6,7 @@
 //!
 //! A table version inherits names from the descriptions that precede it in the topic, so every
 //! server derives the same names. Column masks also match the names from later descriptions. Filter
-//! rules do not, because their result affects resume tokens, which must be deterministic.
+//! rules use them only for a column that a version lacks, because their result affects resume tokens.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -45,6 +45,9 @@ pub struct Aliases {
     pub former_tables: Names,
     /// Maps each former column name to that column's current name. A former name is omitted if a
     /// column of the table currently uses it.
+    ///
+    /// It also has the newest names of columns that are renamed later. The name of a column that is
+    /// added later maps to itself.
     pub renamed: BTreeMap<String, String>,
     /// Every earlier and later name of the table and of its partitioned parents. Column masks are
     /// matched against these names.
@@ -62,6 +65,11 @@ impl Aliases {
     /// Returns this version's name for the column that a rule calls `column`.
     pub(super) fn current_name<'a>(&'a self, column: &'a str) -> &'a str {
         self.renamed.get(column).map_or(column, String::as_str)
+    }
+
+    /// Returns true if the table gets this column in a later version, in which its old rows are NULL.
+    pub(super) fn is_added_later(&self, column: &str) -> bool {
+        self.renamed.get(column).is_some_and(|own| own == column)
     }
 
     pub(super) fn is_generated(&self, column: &str) -> bool {
@@ -298,6 +306,12 @@ impl Lineage {
                 aliases.columns.insert(column.name.clone(), names);
             }
         }
+        // A rule that is written today also meets the retained rows of this version.
+        for (later, former) in newest.into_iter().flat_map(|newest| newest.each_column()) {
+            if let Some(own) = version.name_of(later, former) {
+                aliases.renamed.entry(later.name.clone()).or_insert_with(|| own.clone());
+            }
+        }
         aliases
     }
 
@@ -350,6 +364,22 @@ impl Version {
 
     fn each_column(&self) -> impl Iterator<Item = (&Column, &FormerNames)> {
         self.columns.iter().zip(&self.former)
+    }
+
+    /// Returns this version's name for a column of a later one, or the later name if the column is
+    /// new. Returns `None` if this version uses that name, or the column's origin is not proved.
+    fn name_of<'a>(&'a self, later: &'a Column, former: &FormerNames) -> Option<&'a String> {
+        if self.columns.iter().any(|own| own.id.is_none() || own.name == later.name) {
+            return None;
+        }
+        match self.columns.iter().find(|own| own.id == later.id) {
+            Some(own) => Some(&own.name),
+            None => {
+                let may_be_own =
+                    former.all().any(|name| self.columns.iter().any(|it| it.name == name));
+                (!may_be_own).then_some(&later.name)
+            }
+        }
     }
 
     /// Gives each generated column the names of the columns that it reads.

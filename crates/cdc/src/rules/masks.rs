@@ -8,6 +8,8 @@ use serde_json::Value;
 use super::fields::{Fields, parse_attribute};
 use super::lineage::{Aliases, DescribedTable};
 use super::pattern::fits;
+use super::review::present;
+use super::warning::Warning;
 use crate::decode::ChangeEvent;
 use crate::schema::SchemaAction;
 
@@ -78,6 +80,26 @@ impl Masks {
         }
         let own = masks.filter(|mask| mask.covers_column(table, column));
         Some(own.min_by_key(|mask| mask.keep_last).unwrap_or(&WHOLE))
+    }
+
+    /// Warns about each key column that is masked only because it is generated from a masked one.
+    /// That can begin without a change of the masks, so the positions of shards stay valid.
+    pub fn generated_keys(&self, tables: &[DescribedTable]) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for DescribedTable { description, aliases } in present(tables) {
+            let table = description.table.as_str();
+            for key in description.key_columns() {
+                if self.find(Some(table), Some(aliases), key) == Some(&WHOLE) {
+                    let what = format!(
+                        "key column {key} of {table} is generated from a masked column, so it is \
+                         masked too and no longer decides a row's shard; add a mask that names it, \
+                         then start any shards again with begin=snapshot"
+                    );
+                    warnings.push(Warning::new(Warning::SHARD_KEY, what));
+                }
+            }
+        }
+        warnings
     }
 
     /// Returns true if a column is left out of rows. A key column is only masked, because a reader

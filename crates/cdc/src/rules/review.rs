@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use highwater_connector::{Column, nearest};
 
-use super::agreement::{Test, check_listed, needs_catalog};
+use super::agreement::{Test, check_listed, is_user_defined, needs_catalog};
 use super::catalog::SourceCatalog;
 use super::filter::{Filter, Rules, existing};
 use super::lineage::DescribedTable;
 use super::masks::{Masks, SO_FAR, some_names};
 use super::warning::{Warning, newest};
+use crate::encode::ValueModes;
 
 /// The result of checking rules and masks against tables.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +19,7 @@ pub struct Review {
     /// Everything that an operator should know.
     pub warnings: Vec<Warning>,
     /// The tests that cannot work as written. Pipeline files and the console reject them.
-    pub mistakes: Vec<String>,
+    pub(super) mistakes: Vec<(Filter, String)>,
 }
 
 impl Review {
@@ -38,7 +39,9 @@ impl Review {
             review.warn(Warning::AMBIGUOUS, what);
         }
         for tested in rules.tested(tables) {
-            review.mistakes.extend(tested.unknown_column());
+            review
+                .mistakes
+                .extend(tested.unknown_column().map(|what| (tested.filter.clone(), what)));
             for (table, column) in tested.columns() {
                 review.check_mask(tested.number, masks, table, column);
                 review.check_operands(&tested, catalog, table, column);
@@ -47,17 +50,32 @@ impl Review {
         review
     }
 
-    /// Adds warnings that are also mistakes.
-    pub fn reject(&mut self, warnings: impl IntoIterator<Item = Warning>) {
-        for warning in warnings {
-            self.mistakes.push(warning.what.clone());
-            self.warnings.push(warning);
+    /// Checks rules against the columns that a source's value modes encode.
+    pub fn of_encodings(rules: &Rules, tables: &[DescribedTable], modes: &ValueModes) -> Self {
+        let mut review = Self::default();
+        for (filter, warning) in rules.encoded_tests(tables, modes) {
+            review.reject(&filter, warning.what);
         }
+        review
     }
 
-    /// Returns the first mistakes as one text, if there are any.
-    pub fn rejection(&self) -> Option<String> {
-        self.mistakes.chunks(3).next().map(|first| first.join("; "))
+    /// Adds the results of another check.
+    pub fn add(&mut self, other: Self) {
+        self.warnings.extend(other.warnings);
+        self.mistakes.extend(other.mistakes);
+    }
+
+    /// Returns the first mistakes as one text, if there are any. Those of a rule that is already
+    /// `stored` do not count, so that they block no edit of another rule.
+    pub fn rejection(&self, stored: &Rules) -> Option<String> {
+        let new = self.mistakes.iter().filter(|(own, _)| stored.filters().all(|(_, it)| it != own));
+        let first: Vec<_> = new.take(3).map(|(_, what)| what.as_str()).collect();
+        (!first.is_empty()).then(|| first.join("; "))
+    }
+
+    fn reject(&mut self, filter: &Filter, what: String) {
+        self.mistakes.push((filter.clone(), what.clone()));
+        self.warn(Warning::UNDECIDABLE, what);
     }
 
     fn warn(&mut self, code: &'static str, what: String) {
@@ -103,12 +121,12 @@ impl Review {
                 "rule {number} tests {subject}, whose values the source leaves out or masks; test \
                  another column"
             );
-            return self.reject([Warning::new(Warning::UNDECIDABLE, what)]);
+            return self.reject(filter, what);
         }
         let operands = filter.conditions.get(*name).into_iter().flat_map(|tests| tests.operands());
-        let listed = filter.column_values.get(*name).into_iter().flatten();
+        let listed = filter.column_values.get(*name).filter(|_| !is_altered).into_iter().flatten();
         let results = operands.map(|operand| Test { column, facts, operand }.check());
-        let results = results.chain(listed.map(|value| check_listed(column, value)));
+        let results = results.chain(listed.map(|value| check_listed(column, facts, value)));
         let worst = results.filter_map(Result::err).max_by_key(|doubt| doubt.is_mistake());
         let Some(doubt) = worst else { return };
         let what = format!(
@@ -117,8 +135,10 @@ impl Review {
             column.source_type,
             doubt.explanation()
         );
-        self.mistakes.extend(doubt.is_mistake().then(|| what.clone()));
-        self.warn(Warning::UNDECIDABLE, what);
+        match doubt.is_mistake() {
+            true => self.reject(filter, what),
+            false => self.warn(Warning::UNDECIDABLE, what),
+        }
     }
 }
 
@@ -152,7 +172,7 @@ impl<'a> Tested<'a> {
 }
 
 /// Returns the newest version of each table that has not been dropped.
-fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
+pub(super) fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut present = newest(tables);
     present.retain(|table| table.description.identity.id.is_none());
     present.extend(existing(tables));
@@ -177,9 +197,18 @@ impl Rules {
     /// Returns true if a [`Review`] of these rules is complete only with the source's catalog.
     pub fn needs_catalog(&self, tables: &[DescribedTable]) -> bool {
         self.tested(tables).iter().any(|tested| {
-            tested.filter.conditions.get(tested.name).is_some_and(|tests| tests.compares())
-                && tested.columns().any(|(_, column)| needs_catalog(column))
+            let compares =
+                tested.filter.conditions.get(tested.name).is_some_and(|it| it.compares());
+            let lists = tested.filter.column_values.contains_key(tested.name);
+            tested
+                .columns()
+                .any(|(_, it)| compares && needs_catalog(it) || lists && is_user_defined(it))
         })
+    }
+
+    /// Returns true if a rule tests a column outside its table's key.
+    pub fn tests_beyond_keys(&self, tables: &[DescribedTable]) -> bool {
+        self.tested(tables).iter().flat_map(Tested::columns).any(|(_, column)| !column.key)
     }
 
     /// Warns about the tables whose rows all pass a test, because they lack its column. If the

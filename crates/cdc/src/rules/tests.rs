@@ -162,13 +162,60 @@ fn a_test_that_can_differ_is_a_mistake_unless_it_only_tells_close_values_apart()
         ["json", {"total": {"isNull": true}}, 0, 0],
     ]);
     for case in cases.as_array().unwrap() {
-        let catalog = catalog(case[0].as_str().unwrap());
         let rules = rule("include", &json!({"where": case[1]}));
-        let found = Review::of(&rules, &Masks::default(), &catalog.described(), &catalog);
+        let found = review(&rules, case[0].as_str().unwrap());
         assert!(
             case[2] == found.warnings.len() && case[3] == found.mistakes.len(),
             "{case} {found:?}"
         );
+    }
+}
+
+#[test]
+fn a_listed_value_matches_in_any_notation_or_is_a_mistake() {
+    // Each case has a row's value, another notation of it, and a value that the type does not have.
+    let uuid = "a0eebc99-9c0b-1ef8-bb6d-0bb9bd380a11";
+    for (source_type, value, equal, wrong) in [
+        ("decimal(9,2)", "1.50", "1.5", "1,5"),
+        ("datetime", "2024-02-29 10:30:00", "2024-02-29T10:30", "today"),
+        ("time", "09:30:00", "09:30", "noon"),
+        ("uuid", uuid, &uuid.to_uppercase(), "a0"),
+        ("enum('a','b')", "a", "a", "A"),
+        ("bit(4)", "0101", "0101", "5"),
+    ] {
+        let filter = |listed| json!({"columnValues": {"total": [listed]}});
+        let insert = json!({"op": "c", "after": {"total": value}});
+        assert_eq!(decide(&filter(equal), source_type, insert), Some(true), "{source_type}");
+        let mistakes = [equal, wrong]
+            .map(|it| review(&rule("include", &filter(it)), source_type).mistakes.len());
+        assert_eq!(mistakes, [0, 1], "{source_type}");
+    }
+}
+
+fn review(rules: &Rules, source_type: &str) -> Review {
+    let catalog = catalog(source_type);
+    Review::of(rules, &Masks::default(), &catalog.described(), &catalog)
+}
+
+#[test]
+fn a_stored_mistake_blocks_no_edit_of_another_rule() {
+    let rules = |columns: &[&str]| {
+        let rule = |name: &&str| json!({"action": "include", "filter": {"changedColumns": [name]}});
+        Rules::from_json(&columns.iter().map(rule).collect()).unwrap()
+    };
+    let rejection = |added| review(&rules(&[added, "gone"]), "int").rejection(&rules(&["gone"]));
+    assert_eq!(rejection("total"), None);
+    assert!(rejection("totl").is_some_and(|what| !what.contains("gone")));
+}
+
+#[test]
+fn a_generated_key_warns_until_a_mask_names_it() {
+    let mut table = orders("text");
+    table.aliases.columns.insert("id".into(), ["id".into(), "total".into()].into());
+    let tables = [table];
+    for (columns, count) in [(&["total"][..], 1), (&["total", "id"], 0), (&["other"], 0)] {
+        let masks = columns.iter().map(|column| json!({"column": column})).collect();
+        assert_eq!(Masks::from_json(&masks).unwrap().generated_keys(&tables).len(), count);
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::SourceCatalog;
 use super::condition::RowValues;
-use super::filter::Rules;
+use super::filter::{Filter, Rules};
 use super::lineage::{Aliases, DescribedTable};
 use super::masks::Masks;
 use super::review::Review;
@@ -48,6 +48,8 @@ impl Warning {
     pub const UNDECIDABLE: &str = "rule_undecidable";
     /// A rule tests a column that its readers cannot see.
     pub const REVEALS_VALUE: &str = "rule_reveals_value";
+    /// A mask covers a key column that it does not name, which moves rows between shards.
+    pub const SHARD_KEY: &str = "shard_key_changed";
 
     /// Creates a warning without SQL.
     pub const fn new(code: &'static str, what: String) -> Self {
@@ -118,10 +120,24 @@ fn encoding_remedy(column: &Column, modes: &ValueModes) -> Option<&'static str> 
 impl Rules {
     /// Warns about each comparison with a column that the source's value modes encode.
     pub fn encoded_columns(&self, tables: &[DescribedTable], modes: &ValueModes) -> Vec<Warning> {
+        self.encoded_tests(tables, modes).into_iter().map(|(_, warning)| warning).collect()
+    }
+
+    pub(super) fn encoded_tests(
+        &self,
+        tables: &[DescribedTable],
+        modes: &ValueModes,
+    ) -> Vec<(Filter, Warning)> {
         let mut warnings = Vec::new();
         for DescribedTable { description, aliases } in newest(tables) {
             for (number, filter) in self.filters_of(&description.table, aliases) {
-                for (name, _) in filter.conditions.iter().filter(|(_, tests)| tests.compares()) {
+                let compared = filter.conditions.iter().filter(|(_, tests)| tests.compares());
+                // A list can have other encoded values as they appear in rows.
+                let decimals = filter.column_values.keys().filter(|name| {
+                    let column = aliases.column(aliases.current_name(name));
+                    column.is_some_and(|it| ValueType::of(&it.source_type) == ValueType::Decimal)
+                });
+                for name in compared.map(|(name, _)| name).chain(decimals) {
                     let Some(column) = aliases.column(aliases.current_name(name)) else { continue };
                     let Some(remedy) = encoding_remedy(column, modes) else { continue };
                     let what = format!(
@@ -129,7 +145,7 @@ impl Rules {
                          Debezium's format, so the rule can pass or drop the wrong rows; {remedy}",
                         column.name, description.table
                     );
-                    warnings.push(Warning::new(Warning::UNDECIDABLE, what));
+                    warnings.push((filter.clone(), Warning::new(Warning::UNDECIDABLE, what)));
                 }
             }
         }

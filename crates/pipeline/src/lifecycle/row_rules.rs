@@ -38,12 +38,16 @@ impl SideTopics for NoTopics {
     }
 }
 
-/// Returns a destination's rules if they are new and test columns. Invalid ones fail other checks.
-fn new_rules(DestinationChange { wanted, change, .. }: &DestinationChange<'_>) -> Option<Rules> {
+/// Returns a destination's stored and new rules, if they differ and the new ones test columns.
+/// Invalid ones fail other checks.
+fn new_rules(
+    DestinationChange { wanted, change, .. }: &DestinationChange<'_>,
+) -> Option<[Rules; 2]> {
     let [key, _] = if wanted.kind == Kind::Stream { STREAM_KEYS } else { WEBHOOK_KEYS };
     let parse = |config: &Settings| Rules::from_json(&setting(config, key).parse().ok()?).ok();
-    let earlier = change.before.as_ref().and_then(parse);
-    parse(&change.after).filter(|rules| rules.tests_columns() && earlier.as_ref() != Some(rules))
+    let earlier = change.before.as_ref().and_then(parse).unwrap_or_default();
+    let rules = parse(&change.after).filter(|rules| rules.tests_columns() && earlier != *rules)?;
+    Some([earlier, rules])
 }
 
 fn catalog_of(tables: &[Table]) -> SourceCatalog {
@@ -70,12 +74,12 @@ impl Checks<'_> {
         }
         let Some(catalog) = self.rule_catalog(&changes.source.after).await? else { return Ok(()) };
         let tables = catalog.described();
-        for (DestinationChange { wanted, change, .. }, rules) in changed {
+        for (DestinationChange { wanted, change, .. }, [earlier, rules]) in changed {
             let (key, part) = (&wanted.spec.key, &wanted.part);
             let review = Review::of(&rules, &Masks::default(), &tables, &catalog);
             let is_copy = setting(&change.after, WEBHOOK_MODE) == "copy";
             let of_copy = rules.copy_problem(&catalog).filter(|_| is_copy);
-            let cause = review.rejection().map(|what| format!("in {key}, {what}"));
+            let cause = review.rejection(&earlier).map(|what| format!("in {key}, {what}"));
             if let Some(cause) = cause.or(of_copy.map(|what| format!("{key} {what}"))) {
                 let line = part.lines.get(WEBHOOK_KEYS[0]).unwrap_or(&part.line);
                 return Err(self.wanted.spec.mistake(

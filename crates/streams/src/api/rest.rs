@@ -8,8 +8,8 @@ use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::fields::Problem;
+use highwater_cdc::rules::{Rules, Warning};
 use serde_json::{Value, json};
 
 use super::{asyncapi, preview, status, yaml};
@@ -137,7 +137,7 @@ async fn create(
     }
     let resource = checked(&json_body(&headers, &body, &[JSON])?)?;
     if is_strict(&uri) {
-        reject_mistakes(&service, &resource).await?;
+        reject_mistakes(&service, &resource, &Rules::default()).await?;
     }
     let _one_at_a_time = service.turn().await.map_err(not_stored)?;
     if service.registry.known(&name).is_ok() {
@@ -173,9 +173,10 @@ async fn change(
 ) -> Result<Response, ApiError> {
     let patch = json_body(&headers, &body, &[JSON, "application/merge-patch+json"])?;
     if is_strict(&uri) && !patch["rules"].is_null() {
-        let mut document = service.stream(&name).await?.resource.to_json();
+        let stored = service.stream(&name).await?;
+        let mut document = stored.resource.to_json();
         merge(&mut document, &patch);
-        reject_mistakes(&service, &checked(&document)?).await?;
+        reject_mistakes(&service, &checked(&document)?, &stored.resource.rules).await?;
     }
     let stream = apply(&service, &name, &patch).await?;
     Ok(stored(&service, &headers, StatusCode::OK, &stream).await)
@@ -186,9 +187,13 @@ fn is_strict(uri: &Uri) -> bool {
     uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "strict=true"))
 }
 
-async fn reject_mistakes(service: &Service, resource: &Resource) -> Result<(), ApiError> {
+async fn reject_mistakes(
+    service: &Service,
+    resource: &Resource,
+    stored: &Rules,
+) -> Result<(), ApiError> {
     let review = Checker::default().review(resource, &service.schemas, &service.config).await;
-    review.rejection().map_or(Ok(()), |what| {
+    review.rejection(stored).map_or(Ok(()), |what| {
         Err(ApiError::bad_request("configuration_invalid", what, "correct the rule")
             .keeping("everything: no stream was created or changed"))
     })

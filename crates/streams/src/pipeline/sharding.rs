@@ -130,8 +130,19 @@ impl Half {
     }
 }
 
-/// Returns true for DDL that gives a table another key, and so assigns its rows to other shards.
-pub(super) fn changes_key(change: &ChangeEvent<'_>) -> bool {
+/// Returns true for DDL that gives a table another key, or renames a key column so that it becomes
+/// hidden or granted. Either assigns the table's rows to other shards.
+pub(super) fn changes_key(change: &ChangeEvent<'_>, redaction: &Redaction) -> bool {
     let Ok(Some(ddl)) = change.schema_change() else { return false };
-    ddl.actions.iter().any(|action| matches!(action, SchemaAction::KeyChanged { .. }))
+    let table = change.qualified_table();
+    ddl.actions.iter().any(|action| match action {
+        SchemaAction::KeyChanged { .. } => true,
+        // A mask stays with a renamed column, but a grant does not.
+        SchemaAction::ColumnRenamed { from, to, .. } => {
+            ddl.columns.iter().any(|column| column.key && column.name == *to)
+                && redaction.masks.find(table, None, from).is_none()
+                && redaction.hides(table, None, from) != redaction.hides(table, None, to)
+        }
+        _ => false,
+    })
 }

@@ -151,7 +151,7 @@ impl StreamContext {
                 && (self.rules.show(change, aliases) || self.rules.selects_table(table, aliases))
         };
         self.shard.is_some()
-            && sharding::changes_key(change)
+            && sharding::changes_key(change, &self.redaction)
             && change.qualified_table().is_some_and(receives)
     }
 

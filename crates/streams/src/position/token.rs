@@ -57,7 +57,7 @@ pub(crate) struct RecordPosition {
 pub(crate) struct SnapshotsEnd {
     /// The offset after the last snapshot mark, rename or drop.
     pub(crate) offset: i64,
-    /// The fingerprint of that record. The streams of release 0.3.0 keep their tokens without it.
+    /// The fingerprint of that record. `None` if release 0.3.0 wrote both it and the stream.
     pub(crate) mark: Option<Fingerprint>,
 }
 

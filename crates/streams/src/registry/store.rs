@@ -34,8 +34,8 @@ pub(crate) struct Creation {
     /// there (rule R12).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skips_hidden_history: bool,
-    /// Whether tokens identify the record with which their snapshots end. An older stream must
-    /// keep the tokens that it has issued (rule S1).
+    /// Whether tokens identify the end of their snapshots even if release 0.3.0 wrote it. An older
+    /// stream must keep the tokens that it has issued (rule S1).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fingerprints_snapshots: bool,
 }

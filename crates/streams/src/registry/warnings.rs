@@ -109,7 +109,10 @@ impl Checker {
         let is_answered = partial.is_some() && catalog.is_some();
         let mut review = Review::of(rules, masks, &tables, &catalog.unwrap_or_default());
         if let Some(modes) = (config.modes_of)(&source.topic) {
-            review.reject(rules.encoded_columns(&tables, &modes));
+            review.add(Review::of_encodings(rules, &tables, &modes));
+        }
+        if resource.reads_trail() {
+            review.warnings.extend(masks.generated_keys(&tables));
         }
         review.warnings.extend(rules.passing_tables(&tables, &[&source.topic]));
         review.warnings.extend(rules.undecidable(&tables, &partial.unwrap_or_default()));

@@ -88,13 +88,18 @@ pub(crate) fn record(
     record
 }
 
-/// Adds those of the `stale` tables that the connection receives to a heartbeat's `capture`.
-pub(super) fn add_stale_tables(record: &mut Value, context: &StreamContext, stale: &StaleTables) {
-    let received = stale.iter().filter(|(table, aliases)| {
-        context.redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table))
-            && context.rules.selects_table(table, aliases.as_ref())
+/// Adds to a heartbeat's `capture` the stale tables that the connection receives, and those that
+/// have left its rules.
+pub(super) fn add_stale_tables(record: &mut Value, context: &StreamContext, tables: &StaleTables) {
+    let StreamContext { rules, redaction, .. } = context;
+    let received =
+        tables.stale.iter().filter(|(table, it)| rules.selects_table(table, it.as_ref()));
+    let lost = tables.unfollowed.iter().filter(|(table, aliases)| {
+        !rules.selects_table(table, Some(aliases))
+            && aliases.former_tables.iter().any(|name| rules.selects_table(name, None))
     });
-    let names: Vec<_> = received.map(|(table, _)| table).collect();
+    let mut names: Vec<_> = received.map(|it| it.0).chain(lost.map(|it| it.0)).collect();
+    names.retain(|table| redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table)));
     if !names.is_empty() {
         record["capture"]["stale"] = json!(names);
     }

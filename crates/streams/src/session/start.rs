@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use highwater_cdc::decode::{DedupState, Operation};
+use highwater_cdc::decode::{DedupState, Operation, stated_format};
 use highwater_kafka::{KafkaError, ListedOffset, OffsetSpec, ReadRecord, Watermarks};
 use jiff::Timestamp;
 use serde_json::json;
@@ -19,7 +19,6 @@ use crate::pipeline::bounds::{self, Bounds};
 use crate::pipeline::snapshot_start::SnapshotStart;
 use crate::pipeline::stream_context::StreamContext;
 use crate::pipeline::transaction::Transactions;
-use crate::position::fingerprint::Fingerprint;
 use crate::position::query::{Begin, ConnectionRequest};
 use crate::position::resume::{self, Decision, Epoch, LogState, RecordAtOffset};
 use crate::position::shard::Shard;
@@ -175,11 +174,8 @@ impl<'a> StartResolver<'a> {
                 .await;
         }
         self.end = self.end.max(until);
-        let mark = match snapshots.stream.creation.fingerprints_snapshots {
-            true => self.mark_before(until).await?,
-            false => None,
-        };
-        let until = SnapshotsEnd { offset: until, mark };
+        let until =
+            self.snapshots_end(until).await?.unwrap_or(SnapshotsEnd { offset: until, mark: None });
         Ok(Start {
             dedup: snapshots.dedup_at(found.offset).await?,
             snapshots: Some(SnapshotStart { until, filter: found.filter }),
@@ -283,12 +279,9 @@ impl<'a> StartResolver<'a> {
         next: i64,
     ) -> Result<(), ApiError> {
         let edges = self.asked_edges().await?;
-        let is_expected = |found| until.mark.is_none_or(|mark| mark == found);
         let decision = if edges.last_stable < until.offset {
             Decision::AheadOfLog
-        } else if next >= until.offset
-            || self.mark_before(until.offset).await?.is_some_and(is_expected)
-        {
+        } else if next >= until.offset || self.snapshots_end(until.offset).await? == Some(until) {
             return Ok(());
         } else {
             Decision::HistoryChanged
@@ -297,18 +290,23 @@ impl<'a> StartResolver<'a> {
         Err(position_refused(&self.context.stream, &last, decision, edges))
     }
 
-    /// Returns the fingerprint of the record before `until`, if snapshots can end with it.
-    async fn mark_before(&self, until: i64) -> Result<Option<Fingerprint>, ApiError> {
+    /// Returns the end that tokens have for snapshots up to `until`, if snapshots can end there.
+    async fn snapshots_end(&self, until: i64) -> Result<Option<SnapshotsEnd>, ApiError> {
         let fetched = self.log.fetch(&self.context.source, until - 1, 1).await;
         let fetched = fetched.map_err(|error| self.unavailable(error))?;
         let record = fetched.records.first().filter(|record| record.offset == until - 1);
         Ok(record.and_then(|record| {
             let change = decode(record).ok()?;
+            // Release 0.3.0 states no format, and its tokens must stay as they are (rule S1). A token
+            // without a fingerprint therefore never fits a record that a later release has written.
+            let has_mark = stated_format(&record.headers).is_some()
+                || self.snapshots.is_some_and(|it| it.stream.creation.fingerprints_snapshots);
+            let mark = has_mark.then(|| self.context.fingerprint(record, &change));
             matches!(
                 change.operation,
                 Operation::SnapshotBegin | Operation::SnapshotEnd | Operation::Ddl
             )
-            .then(|| self.context.fingerprint(record, &change))
+            .then_some(SnapshotsEnd { offset: until, mark })
         }))
     }
 

@@ -20,8 +20,15 @@ const WAIT: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 20;
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// The tables by name, each with the other names by which rules select it.
-pub(crate) type StaleTables = Arc<BTreeMap<String, Option<Aliases>>>;
+/// Tables by name, each with the other names by which rules select it.
+#[derive(Default)]
+pub(crate) struct Tables {
+    pub(crate) stale: BTreeMap<String, Option<Aliases>>,
+    /// The tables that a rule with one of their former names no longer selects.
+    pub(crate) unfollowed: BTreeMap<String, Aliases>,
+}
+
+pub(crate) type StaleTables = Arc<Tables>;
 
 #[derive(Clone, Default)]
 struct Trail {
@@ -67,16 +74,13 @@ async fn query(
     schemas: Arc<SchemaCache>,
 ) -> Option<StaleTables> {
     let names = baselines.stale_tables(&source.topic).await?;
-    let mut stale: BTreeMap<_, _> = names.into_iter().map(|name| (name, None)).collect();
-    if !stale.is_empty()
-        && let Ok(Some(mut tables)) = schemas.tables_of(&source).await
-    {
-        tables.sort_by_key(|table| table.description.version);
-        for table in tables {
-            if let Some(aliases) = stale.get_mut(&table.description.table) {
-                *aliases = Some(table.aliases);
-            }
-        }
-    }
-    Some(Arc::new(stale))
+    let mut tables = schemas.tables_of(&source).await.ok()?.unwrap_or_default();
+    tables.sort_by_key(|table| table.description.version);
+    let mut newest: BTreeMap<_, _> =
+        tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
+    let stale = names.into_iter().map(|name| (name.clone(), newest.get(&name).cloned())).collect();
+    newest.retain(|name, it| {
+        it.former_tables.iter().any(|old| old != name && !it.parents.contains(old))
+    });
+    Some(Arc::new(Tables { stale, unfollowed: newest }))
 }

@@ -352,3 +352,22 @@ async fn ddl_has_its_structured_form_and_metadata_has_ids() {
     let renamed = json!([{"action": "column_renamed", "id": "1", "from": "note", "to": "remark"}]);
     assert_eq!((&ddl["ddl"], &ddl["schema_change"]["actions"]), (&json!("ALTER"), &renamed));
 }
+
+#[tokio::test]
+async fn a_rule_tests_the_rows_from_before_its_column_was_renamed_or_added() {
+    for (column, expected) in [("status", &["a", "c"][..]), ("added", &["c"])] {
+        for filter in
+            [json!({"where": {column: {"eq": "on"}}}), json!({"columnValues": {column: ["on"]}})]
+        {
+            let mut source = Source::new();
+            source.insert("orders#T", "1:note=a 2:state=on");
+            source.insert("orders#T", "1:note=b 2:state=off");
+            source.insert("orders#T", "1:note=c 2:status=on 3:added=on");
+            let server =
+                source.serve(json!({"rules": [{"action": "include", "filter": filter}]})).await;
+            let notes: Vec<_> =
+                rows(&server.backlog("").await).iter().map(|it| it["note"].clone()).collect();
+            assert_eq!(notes, expected, "{filter}");
+        }
+    }
+}

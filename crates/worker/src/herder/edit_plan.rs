@@ -91,8 +91,10 @@ impl Herder {
         edit.warnings =
             self.effects(&plan, Reconfiguration { before: &stored, after: &wanted }).await;
         edit.warnings.extend(plan.warnings());
+        edit.warnings.extend(self.reselection(name, &wanted));
         if options.strict && wanted.get(Self::RULES) != stored.get(Self::RULES) {
-            edit.problems.extend(Self::rule_problem(&self.review_rules(&plan).await));
+            let review = self.review_rules(&plan).await;
+            edit.problems.extend(Self::rule_problem(&review, stored.get(Self::RULES)));
         }
         if options.connect {
             edit.warnings.extend(self.sink_warnings(&plan).await.into_iter().map(|it| it.what));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use highwater_cdc::encode::ValueModes;
 use highwater_cdc::rules::{
-    CATALOG_REPORT, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Review, Rules, SourceCatalog,
-    Warning,
+    CATALOG_REPORT, DescribedTable, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Review, Rules,
+    SourceCatalog, Warning,
 };
 use highwater_connector::{OwnRecord, Problem, Replay, SideTopics as _, TableDescription};
 use serde::de::DeserializeOwned;
@@ -42,18 +42,45 @@ impl Herder {
             return Ok(());
         }
         let topics = self.topics_read(sink).await.unwrap_or_default();
-        for name in self.sources_writing(&topics).into_keys() {
-            let catalog = self.source_report(&name, CATALOG_REPORT).await;
-            if let Some(what) = catalog.and_then(|catalog| rules.copy_problem(&catalog)) {
+        for (name, source) in self.sources_writing(&topics) {
+            let problem = match self.report_within(TIMEOUT, &name, CATALOG_REPORT).await {
+                Some(catalog) => rules.copy_problem(&catalog),
+                None => {
+                    let tables = self.table_versions(&source).await;
+                    tables.is_none_or(|tables| rules.tests_beyond_keys(&tables)).then(|| {
+                        format!(
+                            "needs old rows, but the database of connector {name} did not answer \
+                             whether it logs them; retry when it is available"
+                        )
+                    })
+                }
+            };
+            if let Some(what) = problem {
                 return Err(vec![Problem::new(Self::RULES, what)]);
             }
         }
         Ok(())
     }
 
-    /// Returns the problem for which a strict validation rejects a sink's rules.
-    pub(crate) fn rule_problem(review: &Review) -> Option<Problem> {
-        review.rejection().map(|what| Problem::new(Self::RULES, format!("is invalid: {what}")))
+    /// Warns if new settings give a copy other rows or values than its receiver already has.
+    pub(crate) fn reselection(&self, name: &str, wanted: &Properties) -> Option<String> {
+        let stored = self.properties(name).ok()?;
+        let mut keys = [Self::RULES, "http.masks", "http.mode"].into_iter();
+        let key = keys.find(|key| stored.get(*key) != wanted.get(*key))?;
+        (wanted.get("http.mode")? == "copy").then(|| {
+            format!(
+                "the new {key} applies only to later records, so the receiver differs until its \
+                 tables are read again; a pipeline file requests that, and so does highwater snapshot"
+            )
+        })
+    }
+
+    /// Returns the problem for which a strict validation rejects a sink's new rules.
+    pub(crate) fn rule_problem(review: &Review, stored: Option<&String>) -> Option<Problem> {
+        let stored = stored.and_then(|json| Rules::from_json(&json.parse().ok()?).ok());
+        review
+            .rejection(&stored.unwrap_or_default())
+            .map(|what| Problem::new(Self::RULES, format!("is invalid: {what}")))
     }
 
     /// Returns the warnings about a sink's rules and masks (rule U5).
@@ -74,13 +101,9 @@ impl Herder {
         let masks = Masks::from_json(&given.masks).unwrap_or_default();
         let topics = self.topics_read(sink).await?;
         let (mut all_tables, mut catalog) = (Vec::new(), SourceCatalog::default());
-        let (mut warnings, mut encoded) = (Vec::new(), Vec::new());
+        let (mut warnings, mut encoded) = (Vec::new(), Review::default());
         for (name, source) in self.sources_writing(&topics) {
-            let mut lineage = Lineage::default();
-            for description in self.described_tables(&source).await.ok()? {
-                lineage.add(Arc::new(description));
-            }
-            let tables = lineage.all();
+            let tables = self.table_versions(&source).await?;
             if rules.tests_columns() {
                 let ask = async {
                     let partial: Vec<OldValues> =
@@ -94,16 +117,24 @@ impl Herder {
                 warnings.extend(ask.await.unwrap_or_else(|| vec![Warning::unanswered()]));
             }
             if let Ok(Some(modes)) = ValueModes::read(&source.config, true) {
-                encoded.extend(rules.encoded_columns(&tables, &modes));
+                encoded.add(Review::of_encodings(&rules, &tables, &modes));
             }
             all_tables.extend(tables);
         }
         let mut review = Review::of(&rules, &masks, &all_tables, &catalog);
-        review.reject(encoded);
+        review.add(encoded);
         review.warnings.extend(warnings);
         let topics: Vec<_> = topics.iter().map(|topic| &**topic).collect();
         review.warnings.extend(rules.passing_tables(&all_tables, &topics));
         (!all_tables.is_empty()).then_some(review)
+    }
+
+    async fn table_versions(&self, source: &SourcePipeline) -> Option<Vec<DescribedTable>> {
+        let mut lineage = Lineage::default();
+        for description in self.described_tables(source).await.ok()? {
+            lineage.add(Arc::new(description));
+        }
+        Some(lineage.all())
     }
 
     async fn topics_read(&self, sink: &SinkPipeline) -> Option<Vec<Arc<str>>> {
@@ -123,8 +154,17 @@ impl Herder {
         name: &str,
         report: &str,
     ) -> Option<T> {
+        self.report_within(SOURCE_TIMEOUT, name, report).await
+    }
+
+    async fn report_within<T: DeserializeOwned + Default>(
+        &self,
+        limit: Duration,
+        name: &str,
+        report: &str,
+    ) -> Option<T> {
         // A password that is also a table's name would otherwise be removed from that name.
-        match timeout(SOURCE_TIMEOUT, Box::pin(self.unredacted_report(name, report))).await.ok()? {
+        match timeout(limit, Box::pin(self.unredacted_report(name, report))).await.ok()? {
             Ok((_, report)) => serde_json::from_value(report).ok(),
             Err(Refusal::Unknown(..)) => Some(T::default()),
             Err(_) => None,

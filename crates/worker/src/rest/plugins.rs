@@ -129,7 +129,7 @@ pub(crate) async fn validate(
     let mut rule_warnings = Vec::new();
     if let Ok(plan) = &planned {
         let review = herder.review_rules(plan).await;
-        problems.extend(Herder::rule_problem(&review).filter(|_| query.strict));
+        problems.extend(Herder::rule_problem(&review, None).filter(|_| query.strict));
         rule_warnings = review.warnings;
     }
     if !problems.is_empty() {
@@ -145,6 +145,7 @@ pub(crate) async fn validate(
             verdict["highwater"]["unchanged"] = json!(is_stored);
         }
         let mut warnings = plan.warnings();
+        warnings.extend(herder.reselection(&plan.name, &unmasked));
         warnings.extend(rule_warnings.into_iter().map(|warning| warning.what));
         if !warnings.is_empty() {
             verdict["highwater"]["warnings"] = json!(warnings);

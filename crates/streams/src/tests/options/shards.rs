@@ -8,7 +8,7 @@ use crate::position::shard::Shard;
 use crate::tests::access::Ann;
 use crate::tests::client::{Server, log};
 use crate::tests::sessions::{pos, rows};
-use crate::tests::trails::{TRAIL, envelope, hw, record, with_states};
+use crate::tests::trails::{TRAIL, envelope, hw, orders, record, with_states};
 
 fn change(transaction: u64, members: &str) -> ReadRecord {
     record(&Hw { count: Some(1), ..hw(transaction, 0) }, &envelope(members))
@@ -81,4 +81,20 @@ async fn new_key_columns_are_reported_as_a_gap() {
     let server = Server::with_stream(&log, json!({})).await;
     assert_eq!(server.backlog("shard=1/2").await[0]["code"], "shard_key_changed");
     assert_eq!(server.backlog("").await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_key_that_takes_a_masked_name_is_reported_as_a_gap() {
+    let log = log();
+    let actions = json!([{"action": "column_renamed", "from": "code", "to": "id"}]);
+    let columns = orders(1).columns;
+    let ddl =
+        json!({"table": "public.orders", "version": 1, "columns": columns, "actions": actions});
+    log.append(TRAIL, change(1, &format!(r#""op":"ddl","ddl":"ALTER","schema_change":{ddl}"#)));
+    let server = Server::with_stream(&log, json!({})).await;
+    for (column, has_gap) in [("id", true), ("code", false), ("total", false)] {
+        let masks = json!({"masks": [{"column": column}]});
+        server.send("PATCH", "/services/v2/stream/orders", &masks).await;
+        assert_eq!(server.backlog("shard=1/2").await[0]["code"] == "shard_key_changed", has_gap);
+    }
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{Answer, Baselines, Filter, HEADER, SnapshotIndex};
-use highwater_connector::{ConnectorError, Hw, TableDescription};
+use highwater_connector::{ConnectorError, Hw, TableDescription, ValueFormat};
 use highwater_kafka::ReadRecord;
 use serde_json::{Value, json};
 
 use crate::position::query::ConnectionRequest;
+use crate::registry::Stream;
+use crate::registry::store::Creation;
 use crate::resource::qos::QualityOfService;
 use crate::session::upgrade;
 use crate::tests::access::Ann;
@@ -67,10 +69,17 @@ async fn serve(log: &Arc<MemoryLog>, mut body: Value) -> Server {
 }
 
 fn baseline(log: &MemoryLog, table: &str, id: u64) {
+    baseline_in(None, log, table, id);
+}
+
+fn baseline_in(format: Option<ValueFormat>, log: &MemoryLog, table: &str, id: u64) {
     let mark = |op| envelope(&format!(r#""op":"snapshot_{op}","point":"p""#));
     let values = [mark("begin"), insert(id).replace(r#""c""#, r#""r""#), mark("end")];
     for (index, value) in (0..).zip(values) {
         let mut record = record(&snapshot(index), &value.replace("orders", table));
+        let mut header = Vec::new();
+        snapshot(index).write_with(format, &mut header);
+        record.headers[0].1 = header.into();
         record.headers.push((HEADER.to_owned(), "1".into()));
         log.append(TRAIL, ReadRecord { key: None, ..record });
     }
@@ -131,21 +140,25 @@ async fn every_position_resumes_on_another_server_after_retention_and_a_newer_ba
 
 #[tokio::test]
 async fn a_position_is_rejected_if_a_restore_has_replaced_the_snapshots_ahead_of_it() {
-    // The first log has another table's mark where the lost one was.
-    for (has_fingerprint, transactions) in [(true, 0), (false, 2)] {
-        let log = history();
+    // Only records from after release 0.3.0 state their format.
+    let stated = Some(ValueFormat::Source);
+    for (fingerprints_snapshots, lost, replacement) in
+        [(true, None, None), (false, None, stated), (false, stated, stated)]
+    {
+        let log = log();
+        baseline(&log, "orders", 1);
+        baseline_in(lost, &log, "items", 2);
         let server = serve(&log, json!({})).await;
+        let registry = &server.streams.service.registry;
+        let resource = registry.get("orders").unwrap().resource.clone();
+        let creation = Creation { fingerprints_snapshots, ..Creation::default() };
+        registry.put(Stream::new("orders", resource, creation));
         let all = server.backlog("begin=snapshot").await;
-        let sealer = log.context(Default::default()).sealer;
-        let (mut place, dedup) = sealer.open(pos(&all[1])).unwrap();
-        let until = place.snapshots_until.as_mut().unwrap();
-        until.mark = until.mark.filter(|_| has_fingerprint);
-        let end = until.offset - 3;
-        let begin = format!("begin={}", sealer.seal(&place, &dedup));
-        assert_eq!(outline(&server.backlog(&begin).await), outline(&all[2..]));
-        log.lag(TRAIL, end);
-        (0..transactions).for_each(|index| transaction(&log, 40 + index));
-        baseline(&log, "orders", 3);
+        let begin = format!("begin={}", pos(&all[1]));
+        assert_eq!(server.backlog(&begin).await, all[2..]);
+        // Another table's mark takes the offset of the lost one.
+        log.lag(TRAIL, 3);
+        baseline_in(replacement, &log, "orders", 3);
         assert_eq!(server.refused(&format!("orders?{begin}")).await.1["code"], "history_changed");
     }
 }
