@@ -63,6 +63,7 @@ pub(crate) async fn update(
         return Err(CommandError::usage(what).remedy(update_command(&given, file)));
     }
     api.get(&format!("/connectors/{}", segment(name))).await?;
+    preview_copy(api, name, &json!(properties)).await;
     let (info, watch) = reconfigure(api, Method::PUT, name, &json!(properties), wait.wait).await?;
     report(&watch, (info, "configuration changed"), wait, &update_command(name, file)).await
 }
@@ -75,9 +76,25 @@ pub(crate) async fn patch(
     unset: &[String],
     wait: Wait,
 ) -> Result<Report, CommandError> {
-    let patch = patched(keys, unset)?.into();
+    let patch = patched(keys, unset)?;
+    if patch.keys().any(|key| key.starts_with("http."))
+        && let Value::Object(mut config) =
+            api.get(&format!("/connectors/{}/config", segment(name))).await?
+    {
+        config.extend(patch.clone());
+        config.retain(|_, value| !value.is_null());
+        preview_copy(api, name, &config.into()).await;
+    }
+    let patch = patch.into();
     let (info, watch) = reconfigure(api, Method::PATCH, name, &patch, wait.wait).await?;
     report(&watch, (info, "configuration changed"), wait, &super::retry_commands(name)).await
+}
+
+/// Prints the warnings about an edit of a webhook's copy, which need the settings that it replaces.
+async fn preview_copy(api: &Api, name: &str, config: &Value) {
+    if config["http.mode"] == "copy" {
+        drop(check(api, name, config, false).await);
+    }
 }
 
 pub(crate) async fn validate(
