@@ -91,7 +91,8 @@ class Long(RehearsalTest):
         source, target = self.rehearsed(FAMILY)
         self.shell(f"highwater connector stop {source.name}")
         source.run("UPDATE child SET n = 9")
-        self.shell(f"highwater offsets set {source.name} --to now --allow-skip --reason test")
+        now = source.run("SELECT pg_current_wal_lsn()")
+        self.shell(f"highwater offsets set {source.name} --to {now} --allow-skip --reason test")
         self.shell(f"highwater connector resume {source.name}")
         self.assertEqual(self.differing(source, target), ["child"])
 

@@ -107,6 +107,13 @@ destinations:
         offered = self.server.rest("GET", "/highwater/v1/pipelines/shop/tables")["tables"]
         self.assertIn("dbo.Orders", [table["name"] for table in offered])
 
+    def test_a_key_keeps_its_order_at_the_default_level(self):
+        self.table("Pairs", "a int NOT NULL, b int NOT NULL, PRIMARY KEY (b, a)")
+        self.captured()
+        target = Schema.create("postgres")
+        self.command("replicate", self.url, target.url(), "--until-caught-up")
+        self.assertIn("(b, a)", target.run("SELECT indexdef FROM pg_indexes WHERE tablename = 'Pairs'"))
+
     def test_a_later_run_adds_the_definitions_and_a_dropped_rule_stops_nothing(self):
         target = Schema.create("postgres")
         command = "replicate", self.url, target.url(), "--until-caught-up"
