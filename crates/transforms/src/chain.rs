@@ -260,6 +260,11 @@ impl Chain {
         self.links.iter().find(|link| link.hiding.is_some()).map(|link| link.name.as_str())
     }
 
+    /// Returns true if a transform masks or removes fields of a record's value.
+    pub fn hides_fields(&self) -> bool {
+        self.links.iter().any(|link| link.profile.hides_fields())
+    }
+
     /// Returns true if a change event still names its table in `source` after the transforms.
     pub fn keeps_envelopes(&self) -> bool {
         self.links.iter().all(|link| link.profile.keeps_envelope())

@@ -131,7 +131,9 @@ impl RecordFactory {
         out: &mut Vec<SourceRecord>,
     ) -> Result<(), R::Error> {
         let mut messages = self.route.messages(&mut self.values, change)?;
-        if let (Op::Delete(row), Some(delete)) = (change.op, &mut messages[0]) {
+        if let ((Some(row), after), Some(delete)) = (change.op.images(), &mut messages[0])
+            && (after.is_none() || delete.other_key.is_some())
+        {
             self.values.note_absent(change.table, row, &mut delete.states)?;
         }
         let last = messages.iter().rposition(Option::is_some);

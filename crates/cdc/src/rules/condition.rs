@@ -214,14 +214,14 @@ impl<'a> RowValues<'a> {
     }
 
     /// Tests the row. An update that moves it into or out of the conditions is an uncertain match.
-    pub(super) fn satisfies(&self, conditions: &Conditions) -> Match {
-        let has_row = self.before.is_some() || self.after.is_some();
+    pub(super) fn satisfies(&self, conditions: &Conditions, assumes_null: bool) -> Match {
         let test = |value: fn(&Self, &str) -> Option<&'a str>| {
             let results = conditions.iter().map(|(column, condition)| {
                 let name = self.current_name(column);
                 let column = self.aliases.and_then(|aliases| aliases.column(name));
                 let kind = column.map_or(Comparison::Text, Comparison::of);
-                let is_null = has_row && self.aliases.is_some_and(|it| it.is_added_later(name));
+                let is_null =
+                    assumes_null && self.aliases.is_some_and(|it| it.is_added_later(name));
                 condition.test(kind, value(self, name).or(is_null.then_some("null")))
             });
             results.min().unwrap_or(Match::Yes)

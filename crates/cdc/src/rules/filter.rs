@@ -356,7 +356,7 @@ impl Filter {
         if kind != Match::No && self.compared_columns().next().is_some() {
             let row = RowValues::of(change, aliases);
             kind = kind
-                .min(row.satisfies(&self.conditions))
+                .min(row.satisfies(&self.conditions, self.assumes_null(change)))
                 .min(row.changes_any(&self.changed_columns));
         }
         if kind == Match::No || self.column_values.is_empty() {
@@ -447,6 +447,13 @@ impl Filter {
         }
     }
 
+    /// Returns true if a column that the table gets later counts as NULL in this record. A filter for
+    /// several tables may have passed earlier rows, and a delete may concern a row that has passed.
+    fn assumes_null(&self, change: &ChangeEvent<'_>) -> bool {
+        let is_named = matches!(&self.object_names[..], [name] if !name.ends_with('*'));
+        is_named && change.envelope.after.is_some()
+    }
+
     fn has_values(
         &self,
         image: &Image<'_>,
@@ -456,7 +463,9 @@ impl Filter {
         let has = |(column, wanted): (&String, &Vec<Value>)| {
             let column = aliases.and_then(|aliases| aliases.renamed.get(column)).unwrap_or(column);
             let value = image.value(column).filter(|_| !change.lacks(column));
-            let value = value.or_else(|| aliases?.is_added_later(column).then_some("null"));
+            let value = value.or_else(|| {
+                (aliases?.is_added_later(column) && self.assumes_null(change)).then_some("null")
+            });
             let value = value.and_then(|value| serde_json::from_str(value).ok());
             let Some(value) = value else { return Match::Perhaps };
             let kind = aliases.and_then(|aliases| aliases.column(column)).map(Comparison::of);

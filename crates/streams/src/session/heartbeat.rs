@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use highwater_cdc::rules::Aliases;
 use highwater_kafka::Watermarks;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -95,8 +96,9 @@ pub(super) fn add_stale_tables(record: &mut Value, context: &StreamContext, tabl
     let received =
         tables.stale.iter().filter(|(table, it)| rules.selects_table(table, it.as_ref()));
     let lost = tables.unfollowed.iter().filter(|(table, aliases)| {
+        let parents = aliases.former_tables.iter().cloned().collect();
         !rules.selects_table(table, Some(aliases))
-            && aliases.former_tables.iter().any(|name| rules.selects_table(name, None))
+            && rules.selects_table(table, Some(&Aliases { parents, ..Aliases::default() }))
     });
     let mut names: Vec<_> = received.map(|it| it.0).chain(lost.map(|it| it.0)).collect();
     names.retain(|table| redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table)));

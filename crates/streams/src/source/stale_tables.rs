@@ -80,7 +80,8 @@ async fn query(
         tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
     let stale = names.into_iter().map(|name| (name.clone(), newest.get(&name).cloned())).collect();
     newest.retain(|name, it| {
-        it.former_tables.iter().any(|old| old != name && !it.parents.contains(old))
+        it.description.as_ref().is_some_and(|table| !table.identity.is_dropped)
+            && it.former_tables.iter().any(|old| old != name && !it.parents.contains(old))
     });
     Some(Arc::new(Tables { stale, unfollowed: newest }))
 }

@@ -356,10 +356,11 @@ async fn ddl_has_its_structured_form_and_metadata_has_ids() {
 #[tokio::test]
 async fn a_rule_tests_the_rows_from_before_its_column_was_renamed_or_added() {
     for (column, expected) in [("status", &["a", "c"][..]), ("added", &["c"])] {
-        for filter in
+        for mut filter in
             [json!({"where": {column: {"eq": "on"}}}), json!({"columnValues": {column: ["on"]}})]
         {
             let mut source = Source::new();
+            filter["objectNames"] = json!(["public.orders"]);
             source.insert("orders#T", "1:note=a 2:state=on");
             source.insert("orders#T", "1:note=b 2:state=off");
             source.insert("orders#T", "1:note=c 2:status=on 3:added=on");

@@ -94,6 +94,13 @@ impl Profile {
         Some(Self { kind, place, hidden, read, has_paths, row_copies, selects })
     }
 
+    /// Returns true if the transform masks or removes fields of a record's value.
+    pub(crate) fn hides_fields(&self) -> bool {
+        self.place == RecordPart::Value
+            && matches!(self.kind, "MaskField" | "ReplaceField")
+            && self.may_withhold(self.place)
+    }
+
     /// Returns true if a change event still names its table in `source` after the transform.
     pub(crate) fn keeps_envelope(&self) -> bool {
         match self.kind {

@@ -387,7 +387,13 @@ impl Baselines for Herder {
             let stale = task["highwater"]["stale_tables"].as_array().into_iter().flatten();
             tables.extend(stale.filter_map(|entry| entry["table"].as_str()).map(str::to_owned));
             let cascaded = task["highwater"]["facts"][baseline::CASCADED_FACT].as_str();
-            tables.extend(serde_json::from_str::<Vec<String>>(cascaded.unwrap_or("[]")).ok()?);
+            if let Some(cascaded) = cascaded {
+                // A fact lacks any part of a name that equals a secret, so the names are matched alike.
+                let described = self.described_tables(&source).await.ok()?;
+                tables.extend(described.into_iter().map(|it| it.table).filter(|name| {
+                    cascaded.contains(&source.redactor.text(&serde_json::json!(name).to_string()))
+                }));
+            }
         }
         Some(tables)
     }

@@ -79,7 +79,8 @@ impl OffsetTopics {
         let stored = self.recent(sink).await?;
         let records = stored.iter().filter_map(OffsetCopy::read).map(|copy| match edit(&copy) {
             Some(offset) => {
-                self.offset_copy_record(sink, &OffsetCopy { offset, generation: None, ..copy })
+                let generation = copy.generation.filter(|_| offset == copy.offset);
+                self.offset_copy_record(sink, &OffsetCopy { offset, generation, ..copy })
             }
             None => self.health_record(sink, &copy.key(), None),
         });

@@ -157,7 +157,8 @@ fn headers_give_the_position_of_a_change() {
     let records = records(per_table(), sample::version(&["ID", "NAME"]), history());
     let headers = |record: &SourceRecord| -> Vec<(&str, String)> {
         let text = |value: &Bytes| String::from_utf8(value.to_vec()).unwrap();
-        record.headers.iter().map(|(name, value)| (*name, text(value))).collect()
+        let own = record.headers.iter().filter(|(name, _)| *name != "hw.source");
+        own.map(|(name, value)| (*name, text(value))).collect()
     };
     let expected = [
         ("cdc.scn", "4000"),

@@ -28,7 +28,26 @@ impl WebhookMode {
 /// The generation of each partition's latest record.
 pub(crate) type Generations = BTreeMap<TopicPartition, Generation>;
 
+/// The offsets before a start that are searched for a record. Transaction markers have offsets too.
+const LOOK_BACK: i64 = 4;
+
 impl RunningSink {
+    /// Takes an unknown generation from the record before `position`, if the log still has it.
+    pub(super) async fn recall_generation(&mut self, at: &TopicPartition, position: i64) {
+        if self.webhook_mode.is_none() || self.generations.contains_key(at) {
+            return;
+        }
+        for offset in ((position - LOOK_BACK).max(0)..position).rev() {
+            let fetch = self.context.cluster.reader.fetch(&at.topic, at.partition, offset, 1);
+            let Ok(fetched) = Box::pin(fetch).await else { return };
+            let record = fetched.records.iter().find(|record| record.offset == offset);
+            if let Some(hw) = record.and_then(|record| hw_header(&record.headers)) {
+                self.generations.insert(at.clone(), hw.generation);
+                return;
+            }
+        }
+    }
+
     pub(super) fn note_moves(&mut self, records: &[LogRecord]) {
         let Some(mode) = self.webhook_mode else { return };
         for LogRecord { from, headers, .. } in records {

@@ -91,8 +91,8 @@ impl Starts {
         {
             let warning = format!(
                 "SINK_HISTORY_INCOMPLETE: the target lacks the changes that retention had deleted from \
-                 {topics} before the sink started, or that may hold hidden values; for the remedy, run: \
-                 highwater doctor"
+                 {topics} before the sink started, that may hold hidden values, or that predate \
+                 the capture; for the remedy, run: highwater doctor"
             );
             add_warning(facts, warning);
             facts.push(("history_incomplete", topics));
@@ -203,6 +203,7 @@ impl RunningSink {
             }
             if let Some(position) = self.consumer.position(&partition) {
                 self.context.tracker().open(&[(partition.clone(), position)].into());
+                self.recall_generation(&partition, position).await;
             }
             // A crash must not choose a second start.
             if start.offset.is_some() {

@@ -139,7 +139,7 @@ impl TaskStore for WriterStore {
     }
 
     fn transforms_hide_values(&self) -> bool {
-        self.skipper.transforms.may_withhold_value()
+        self.skipper.transforms.hides_fields()
     }
 
     fn count_dead_letter(&self) {
