@@ -146,7 +146,8 @@ class Access(CutoverTest):
             CREATE MATERIALIZED VIEW feed AS SELECT id, timestamptz '2020-01-01 20:00Z'::date FROM orders;
             CREATE MATERIALIZED VIEW digest AS TABLE feed; ALTER MATERIALIZED VIEW feed OWNER TO {web}""")
         self.replicate(source, target, FULL)
-        self.assertIn("rows of materialized view public.feed", self.command("cutover", source, target, "", 3))
+        printed = self.command("cutover", source, target, "--check", 3)
+        self.assertIn("rejected rows of materialized view public.feed\n", printed)
         source.run(f"GRANT SELECT ON orders TO {web}")
         self.cut_over(source, target)
         self.assertEqual(target.run("TABLE digest"), "2|2020-01-02")

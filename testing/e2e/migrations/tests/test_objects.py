@@ -44,8 +44,8 @@ class Objects(unittest.TestCase):
             host = "@%" if engine == "mysql" else ""
             consent = [f"--accept=revocation from {role}{host}" for role in ROLES]
             if engine == "postgres":
-                # It can also give a materialized view to a role that may not refresh it.
-                views = pipeline.source.run("SELECT matviewname FROM pg_matviews WHERE matviewowner <> 'postgres'")
+                # It can also give a view to a role that may not read its tables.
+                views = pipeline.source.run("SELECT matviewname FROM pg_matviews")
                 consent += [f"--accept=rows of materialized view public.{name}" for name in views.split()]
             done = pipeline.server.run(["cutover", pipeline.source.url(), pipeline.target.url(), "--strict", *consent])
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)

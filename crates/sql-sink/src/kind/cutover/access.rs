@@ -46,6 +46,10 @@ impl SqlCutover<'_> {
         warnings.iter().flatten().for_each(|warning| self.warn_once(warning));
         for mut loss in losses {
             let is_permanent = self.log.accepts(&loss.revocation());
+            // The operator may correct an earlier answer.
+            if loss.holdings.iter().all(|own| own.is_revoked) && self.log.accepts(&loss.freeze()) {
+                loss.holdings.iter_mut().for_each(|own| own.is_revoked = false);
+            }
             if let Some(unrelated) = loss.split_unrelated() {
                 self.warn_once(&unrelated.warning());
             }

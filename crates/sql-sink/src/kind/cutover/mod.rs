@@ -152,15 +152,16 @@ impl CutoverTarget for SqlCutover<'_> {
         if self.source.engine != self.target.engine && !left_out.is_empty() {
             self.warn_once(&format!("the target does not get these: {}", left_out.join(", ")));
         }
-        if is_sink_stopped {
+        // A lower level does not promise the views, which then belong to the operator.
+        let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
+        let unfilled = if is_sink_stopped {
             self.copy_access(pipeline).await?;
-            // A lower level does not promise the views, which then belong to the operator.
-            let is_full = is_set(&pipeline.sink.config, LEVEL, "full");
-            let stale = self.refresh_views().await?;
-            rejected.extend(stale.into_iter().map(|name| Rejected::new(name, is_full)));
+            self.refresh_views().await?
         } else {
             self.close_routines(pipeline).await?;
-        }
+            if is_full { self.denied_views().await? } else { Vec::new() }
+        };
+        rejected.extend(unfilled.into_iter().map(|name| Rejected::new(name, is_full)));
         Ok(rejected)
     }
 

@@ -7,31 +7,76 @@ use highwater_verify::{Cause, Database, Engine};
 
 use super::SqlCutover;
 
-/// Lists the views in the order of their creation, with whether each is populated.
-const VIEWS: &str = "SELECT format('%I.%I', nspname, relname), relispopulated FROM pg_class c
-    JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'm' ORDER BY c.oid";
+/// Lists the populated views, each after those that it reads. The second column is true if the owner
+/// of the view, or of a plain view inside it, may not read a relation.
+const POPULATED: &str = "WITH RECURSIVE reads AS (
+        SELECT DISTINCT ev_class AS reader, c.oid AS relation, c.relkind = 'v' AS is_plain,
+            c.relkind IN ('r', 'p', 'v', 'm') AND NOT has_any_column_privilege(v.relowner, c.oid, 'SELECT')
+                AND concat(v.reloptions) !~ 'security_invoker' AS is_denied
+        FROM pg_rewrite r JOIN pg_depend ON classid = r.tableoid AND objid = r.oid
+        JOIN pg_class c ON refclassid = c.tableoid AND refobjid = c.oid JOIN pg_class v ON v.oid = ev_class
+        WHERE ev_type = '1' AND c.oid <> ev_class),
+    tree (top, relation, runs, fails) AS (SELECT oid, oid, true, false FROM pg_class WHERE relkind = 'm' AND relispopulated
+        UNION SELECT top, reads.relation, runs AND is_plain, runs AND is_denied FROM tree JOIN reads ON reader = tree.relation)
+    SELECT format('%I.%I', nspname, relname), bool_or(fails) FROM tree JOIN pg_class c ON c.oid = top
+    JOIN pg_namespace n ON n.oid = relnamespace GROUP BY 1, top ORDER BY count(DISTINCT relation), top";
+
+const ALL: &str = "SELECT format('%I.%I', schemaname, matviewname) FROM pg_matviews";
 
 /// Replaces the settings of Highwater's session with those that an application gets.
 const SETTINGS: &str =
     "RESET TimeZone; RESET DateStyle; RESET IntervalStyle; RESET extra_float_digits;
     RESET bytea_output; RESET lc_monetary; RESET row_security";
 
+struct View {
+    name: String,
+    /// Whether a refresh would fail under the source's owners and privileges.
+    is_denied: bool,
+}
+
 impl SqlCutover<'_> {
-    /// Refreshes the views that are populated in the source. Returns a name for each failure.
-    pub(super) async fn refresh_views(&self) -> Result<Vec<String>, CommandError> {
+    /// Lists the target's views that are populated in the source, in the order of their refresh.
+    async fn views(&self) -> Result<Vec<View>, CommandError> {
         if [self.source.engine, self.target.engine] != [Engine::Postgres; 2] {
             return Ok(Vec::new());
         }
         let mut source = Database::connect(self.source.address(), "source", self.timeout).await?;
-        let originals = source.rows(VIEWS).await?;
-        if originals.is_empty() {
+        let rows = source.rows(POPULATED).await?.into_iter().flat_map(<[String; 2]>::try_from);
+        let mut views: Vec<_> =
+            rows.map(|[name, fails]| View { name, is_denied: fails == "t" }).collect();
+        if !views.is_empty() {
+            let mut target =
+                Database::connect(self.target.address(), "target", self.timeout).await?;
+            let copies = target.rows(ALL).await?.concat();
+            views.retain(|view| copies.contains(&view.name));
+        }
+        Ok(views)
+    }
+
+    /// Warns of a view that cannot be refreshed, and returns the name that `--accept` takes.
+    fn unfilled(&self, name: &str, cause: &str) -> String {
+        self.warn_once(&format!(
+            "materialized view {name} cannot be refreshed, and so is unreadable or outdated after the cut-over: {cause}"
+        ));
+        format!("rows of materialized view {name}")
+    }
+
+    /// Predicts the failures of [`Self::refresh_views`] once the source's access has been copied.
+    pub(super) async fn denied_views(&self) -> Result<Vec<String>, CommandError> {
+        let cause =
+            "in the source, its owner or that of a view inside it lacks SELECT on what it reads";
+        let denied = self.views().await?.into_iter().filter(|view| view.is_denied);
+        Ok(denied.map(|view| self.unfilled(&view.name, cause)).collect())
+    }
+
+    /// Refreshes the views that are populated in the source. Returns a name for each failure.
+    pub(super) async fn refresh_views(&self) -> Result<Vec<String>, CommandError> {
+        let mut waiting: Vec<_> = self.views().await?.into_iter().map(|view| view.name).collect();
+        if waiting.is_empty() {
             return Ok(Vec::new());
         }
         let mut writer = self.target.connect_writable(self.timeout).await?;
-        let names = writer.rows(VIEWS).await?.into_iter().filter_map(|row| row.into_iter().next());
-        let mut waiting: Vec<_> =
-            names.filter(|name| originals.iter().any(|row| *row == [name, "t"])).collect();
-        // A view that reads an unpopulated one fails until that one has been refreshed.
+        // The order does not cover a view that reads an unpopulated one through a function.
         loop {
             let mut failures = Vec::new();
             for name in &waiting {
@@ -42,12 +87,9 @@ impl SqlCutover<'_> {
                 }
             }
             if failures.len() == waiting.len() {
-                for (name, cause) in &failures {
-                    self.warn_once(&format!("materialized view {name} was not refreshed: {cause}"));
-                }
-                return Ok(waiting
+                return Ok(failures
                     .iter()
-                    .map(|name| format!("rows of materialized view {name}"))
+                    .map(|(name, cause)| self.unfilled(name, cause))
                     .collect());
             }
             waiting = failures.into_iter().map(|(name, _)| name).collect();
