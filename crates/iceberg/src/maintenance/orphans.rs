@@ -27,7 +27,7 @@ pub(crate) struct References {
     unlisted: BTreeSet<String>,
     /// The data and metadata folders for which the cache is valid.
     folders: [String; 2],
-    /// Whether the last search left an expired file, because it is outside the table's folders.
+    /// Whether the last search left an expired file, because it is outside the table's location.
     pub(crate) has_left_files: bool,
 }
 
@@ -81,33 +81,40 @@ impl References {
         self.retain(&reachable);
         self.has_left_files = false;
 
-        let folders = [&metadata.location, &names.data_folder, &names.metadata_folder];
+        // These come last, so that a folder which is no longer accessible blocks no listed file.
+        let mut recorded = Vec::new();
         let mut orphans = Vec::new();
         for file in listed {
             let is_own = names.epoch_of(&file.name).is_some_and(|epoch| epoch <= names.epoch);
             if !is_own || reachable.contains(&name_hash(&file.name)) {
                 continue;
             }
+            if !file.name.ends_with(EXPIRED_SUFFIX) {
+                orphans.push(file.location);
+                continue;
+            }
+            // No expiry has followed a list that a crash truncated.
+            let paths: Vec<String> =
+                serde_json::from_slice(&storage.read(&file.location)?).unwrap_or_default();
             let mut is_needed = false;
-            for path in recorded_paths(storage, &file)? {
+            for path in paths {
                 if reachable.contains(&name_hash(&path)) {
                     is_needed = true;
-                } else if !names.is_foreign(&path)
-                    || folders.iter().any(|folder| Location::is_below(&path, folder))
+                } else if !names.is_foreign(&path) || Location::is_below(&path, &metadata.location)
                 {
-                    orphans.push(path);
+                    recorded.push(path);
                 } else if !matches!(storage.open(&path), Err(Error::NotFound(_))) {
                     // An imported file may also belong to another table.
-                    tracing::warn!(path, "an expired file outside its table's folders is kept");
+                    tracing::warn!(path, "an expired file outside its table's location is kept");
                     self.has_left_files = true;
                     is_needed = true;
                 }
             }
             if !is_needed {
-                orphans.push(file.location);
+                recorded.push(file.location);
             }
         }
-        Ok(orphans)
+        Ok([orphans, recorded].concat())
     }
 
     fn reachable_from(&self, mut unvisited: Vec<u64>) -> HashSet<u64> {
@@ -170,13 +177,4 @@ impl References {
         self.children.insert(hash, files);
         Ok(hash)
     }
-}
-
-/// Returns the paths in a file of [`References::record_expiring`], and none for any other file.
-fn recorded_paths(storage: &Storage, file: &Listed) -> Result<Vec<String>> {
-    if !file.name.ends_with(EXPIRED_SUFFIX) {
-        return Ok(Vec::new());
-    }
-    // No expiry has followed a list that a crash truncated.
-    Ok(serde_json::from_slice(&storage.read(&file.location)?).unwrap_or_default())
 }

@@ -18,7 +18,10 @@ pub(super) struct Erasure {
 fn limits_statistics(metadata: &TableMetadata) -> bool {
     const DESCRIBED_BY_DEFAULT: i32 = 100;
     metadata.last_column_id > DESCRIBED_BY_DEFAULT
-        || metadata.properties.keys().any(|name| name.starts_with("write.metadata.metrics."))
+        || metadata.properties.iter().any(|(name, value)| {
+            name.starts_with("write.metadata.metrics.")
+                && (value.eq_ignore_ascii_case("none") || name.ends_with("column-defaults"))
+        })
 }
 
 impl Contents {
@@ -92,7 +95,7 @@ impl TableWriter {
         } else if self.maintenance.is_cleanup_failing() {
             Some("the storage does not let the sink list or delete files")
         } else if self.maintenance.references.has_left_files {
-            Some("another writer added files outside its folders, which the server's log names")
+            Some("another writer added files outside its location, which the server's log names")
         } else if keeps_removed_files(self.metadata(), age, now_ms())
             && self.snapshots_to_expire().is_empty()
         {
