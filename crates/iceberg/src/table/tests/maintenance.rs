@@ -193,11 +193,11 @@ fn erasure_removes_the_expired_files_of_other_writers_despite_a_crash() {
 #[test]
 fn erasure_reports_a_file_outside_the_table_until_it_is_deleted() {
     let lake = Lake::with_key(&[1]);
-    let location = lake.write([row(1, "secret")]).metadata().location.clone();
-    lake.edit_metadata(|it| it["location"] = format!("{location}2").into());
-    lake.compact_outside();
-    let imported = [lake.paths("data"), lake.paths("metadata")].concat();
-    lake.edit_metadata(|it| it["location"] = location.into());
+    let shared = format!("{}2", lake.table().metadata.location);
+    lake.edit_metadata(|it| it["properties"]["write.data.path"] = shared.clone().into());
+    lake.write([row(1, "secret")]);
+    // The names of the existing files now belong to another table.
+    lake.edit_metadata(|it| it["table-uuid"] = uuid::Uuid::nil().to_string().into());
     let mut writer = lake.open(erasing(&lake)).unwrap();
     writer.truncate().unwrap();
     commit(&mut writer);
@@ -207,7 +207,7 @@ fn erasure_reports_a_file_outside_the_table_until_it_is_deleted() {
         writer.erasure_obstacle().is_some()
     };
     assert_eq!([warns(), warns()], [true; 2]);
-    imported.iter().for_each(|path| lake.storage().delete(path).unwrap());
+    lake.storage().delete(&lake.storage().list(&shared).unwrap()[0].location).unwrap();
     assert!(!warns());
 }
 
