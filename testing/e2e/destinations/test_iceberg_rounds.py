@@ -186,6 +186,7 @@ class Rounds(destination_test.IcebergDestination):
         self.expect("later")
         self.has("t", "1 2024-01-02")
         self.assertEqual((self.offset()["kafka_offset"], self.fact("tables_incomplete")), (2, "public.t"))
+        self.assertIn("last version", self.highwater("doctor", check=False))
         self.paste(self.fact("table_remedy").split("; or ")[0])
         self.shows("t", "1 2024-01-02", "2 2024-01-03", "3 None")
         self.has("bag", "a", "later")

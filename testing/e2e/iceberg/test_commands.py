@@ -45,7 +45,7 @@ class Commands(LakeTest):
             (["replicate", source, lake, "--schema", "full"], 2, "--schema"),
             (["replicate", source, lake, "--dry-run"], 2, "--dry-run"),
             (["replicate", source, lake, "--overwrite"], 2, "--overwrite"),
-            (["replicate", source, lake, "--set=consumers.follow.ids=true", "--sink-set=write.mode=history"], 2, "lack"),
+            (["replicate", source, lake, "--set=consumers.follow.ids=true", "--sink-set=write.mode=history"], 2, "ids"),
             (["replicate", source, lake, "--sink-set", "iceberg.warehouse=other"], 2, "target URL"),
             (["replicate", source, lake, "--sink-set", "write.mode=soft_delete"], 3, "write.mode"),
             (["replicate", source, "iceberg:"], 2, "iceberg:FOLDER"),

@@ -68,8 +68,14 @@ async fn rename_settings(
     ) {
         return draft.settings_for_names();
     }
+    // The sink cannot request a read from a source that skips deletes.
+    let skipped = plain(&draft.source_config["skipped.operations"]);
+    let is_archive = skipped.split(',').any(|operation| operation.trim() == "d");
     // An existing source may have other consumers.
-    if draft.stored_source.is_some() || draft.source_given.contains_key(FOLLOW_IDS_KEY) {
+    if is_archive
+        || draft.stored_source.is_some()
+        || draft.source_given.contains_key(FOLLOW_IDS_KEY)
+    {
         return Ok(Map::new());
     }
     let class = segment(&plain(&draft.source_config["connector.class"]));

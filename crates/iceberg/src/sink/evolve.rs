@@ -1,6 +1,6 @@
 //! Plans the Iceberg schema for a version of a source table, by column id. Performs no I/O.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use highwater_cdc::apply::{ColumnType, HISTORY_COLUMNS, SqlType};
 use highwater_connector::{Column, HiddenColumn, TableDescription, name_part};
@@ -19,6 +19,9 @@ pub(super) struct Mapping {
     pub(super) columns: Vec<MappedColumn>,
     /// The ids of the columns that left the table, but may still exist in the source.
     pub(super) withheld: BTreeSet<String>,
+    /// The column id of each field that was dropped since the published version.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) retired: BTreeMap<i32, String>,
     /// The highest field id so far, including those of uncommitted schemas.
     pub(super) last_field: i32,
 }
@@ -43,7 +46,10 @@ impl Mapping {
                 && !key.contains(&own.field)
                 && excluded(description).any(|it| it.id == own.id)
         });
-        self.withheld.extend(removed.filter_map(|column| column.id));
+        for (field, id) in removed.filter_map(|column| Some((column.field, column.id?))) {
+            self.withheld.insert(id.clone());
+            self.retired.insert(field, id);
+        }
         self.columns.len() < count
     }
 
@@ -59,19 +65,11 @@ impl Mapping {
     ) -> Vec<i32> {
         let exposed = published.fields.iter().filter(|field| {
             let own = self.columns.iter().find(|column| column.field == field.id);
-            let is_named = |name: &str| name.to_lowercase() == field.name.to_lowercase();
-            excluded(description).any(|hidden| match own {
-                Some(own) => {
-                    self.table_id == description.identity.id
-                        && own.id.is_some()
-                        && own.id == hidden.id
-                }
-                // The column may have been renamed since that schema.
-                None => {
-                    is_named(&hidden.name)
-                        || hidden.id.as_ref().is_some_and(|id| self.withheld.contains(id))
-                            && !self.columns.iter().any(|column| is_named(&column.name))
-                }
+            let id = own.map_or(self.retired.get(&field.id), |own| own.id.as_ref());
+            let id = id.filter(|_| self.table_id == description.identity.id);
+            excluded(description).any(|hidden| {
+                id.is_some() && id == hidden.id.as_ref()
+                    || own.is_none() && hidden.name.to_lowercase() == field.name.to_lowercase()
             })
         });
         exposed.map(|field| field.id).collect()
@@ -181,12 +179,10 @@ impl<'a> Planner<'a> {
         }
         if self.is_same_table() {
             let is_kept = |old: &MappedColumn| plan.schema.field(old.field).is_some();
-            let left = self
-                .mapping
-                .columns
-                .iter()
-                .filter(|old| !is_kept(old))
-                .filter_map(|old| old.id.as_ref());
+            let left = self.mapping.columns.iter().filter(|old| !is_kept(old));
+            let retired = left.clone().filter_map(|old| Some((old.field, old.id.clone()?)));
+            plan.mapping.retired = retired.chain(self.mapping.retired.clone()).collect();
+            let left = left.filter_map(|old| old.id.as_ref());
             let may_return = |id: &&String| !self.is_delivered(id) && !self.is_dropped(id);
             plan.mapping.withheld =
                 left.chain(&self.mapping.withheld).filter(may_return).cloned().collect();

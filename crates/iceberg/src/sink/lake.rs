@@ -54,11 +54,14 @@ impl Lake {
     /// Opens the ledger's tables, which reveals those that are gone, and fences the previous task.
     pub(super) fn claim(&mut self) -> Result<()> {
         self.state.commit()?;
-        let tables = self.state.ledger.tables.iter().filter(|(source, it)| {
-            !it.is_removed || it.pending_since_ms.is_some() || self.awaits_erasure(source)
-        });
-        for source in tables.map(|(source, _)| source.clone()).collect::<Vec<_>>() {
-            self.open(&source, None).or_else(|error| self.stop_table(&source, error))?;
+        for (source, entry) in self.state.ledger.tables.clone() {
+            if !entry.is_removed || entry.pending_since_ms.is_some() {
+                self.open(&source, None).or_else(|error| self.stop_table(&source, error))?;
+            } else if self.awaits_erasure(&source)
+                && let Err(error) = self.open(&source, None)
+            {
+                tracing::warn!(table = source, %error, "the files of a dropped table are not erased");
+            }
         }
         if let Some(folder) = &self.settings.table_options.index_folder {
             remove_unused_indexes(folder);
@@ -76,7 +79,7 @@ impl Lake {
         };
         let load = || self.catalog.load(&self.settings.table_name(source));
         self.settings.table_options.erasure_age.is_some()
-            && load().map_or(true, |table| table.is_some_and(has_files))
+            && load().is_ok_and(|table| table.is_some_and(has_files))
     }
 
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.

@@ -416,10 +416,13 @@ impl Mirror {
         checkpoint.commits += 1;
         checkpoint.defects.clone_from(&entry.defects);
         checkpoint.is_copying &= standing.is_unsettled;
+        self.is_migrating = standing.publication() == Publication::Hidden;
+        if !self.is_migrating {
+            checkpoint.mapping.retired.clear();
+        }
         let mut properties = checkpoint.properties()?;
         properties
             .extend(standing.publication().properties(source_time_us.max(checkpoint.read_time_us)));
-        self.is_migrating = standing.publication() == Publication::Hidden;
         if self.is_migrating {
             self.writer.commit_draft(properties)?;
         } else {

@@ -48,7 +48,8 @@ impl Catalog {
     pub(crate) async fn stamps(&self, settings: &Settings) -> Result<Value, ConnectorError> {
         let doing = "reading the tables' stamps";
         // Wrong estimates of the recursive parts would cause a compilation, or quadratic joins.
-        self.statement(doing, "SET jit = off; SET enable_nestloop = off").await?;
+        let session = "SET jit = off; SET enable_nestloop = off; SET statement_timeout = '10s'";
+        self.statement(doing, session).await?;
         let rows = self.rows(doing, STAMPS, &[&settings.publication]).await?;
         let selected = rows.iter().filter(|row| {
             std::iter::zip(row.get::<_, Vec<&str>>(3), row.get::<_, Vec<&str>>(4))

@@ -32,6 +32,17 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Option<Finding> {
 /// Returns a finding if a sink's task reports incomplete tables in its target.
 fn of_sink(task: &Status) -> Option<Finding> {
     let fact = |wanted| task.facts.iter().find(|(name, _)| *name == wanted).map(|(_, text)| text);
+    // No snapshot passes the record or the error that has stopped a table.
+    if let Some((what, remedy)) = fact("table_failure").zip(fact("table_remedy")) {
+        let effect = "readers get the table's last version, and the sink's offset does not advance";
+        return Some(Finding::new(
+            Severity::Warning,
+            "TABLE_STALE",
+            what.clone(),
+            effect,
+            remedy.clone(),
+        ));
+    }
     let tables: Vec<_> =
         fact("tables_incomplete")?.split(", ").take(NAMED).map(shell_word).collect();
     Some(Finding::new(

@@ -69,10 +69,13 @@ impl Applier {
         }
         let read =
             async { timeout(STAMPS_TIMEOUT, self.context.table_stamps(&self.trail())).await };
-        let stamps = match self.runtime.block_on(read) {
-            Ok(Ok(stamps)) => stamps,
-            _ => self.lake.settings.isolates_tables.then(BTreeMap::new),
-        };
+        let answer = self.runtime.block_on(read).map_err(|elapsed| elapsed.to_string());
+        let answer = answer.and_then(|stamps| stamps.map_err(|error| error.what));
+        let has_failed = answer.is_err();
+        let stamps = answer.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the source's catalog could not be checked for migrations");
+            self.lake.settings.isolates_tables.then(BTreeMap::new)
+        });
         for (source, mirror) in self.lake.mirrors.iter_mut().filter(|(_, it)| is_due(it)) {
             mirror.needs_stamp = false;
             let Some(stamps) = &stamps else { continue };
@@ -81,7 +84,9 @@ impl Applier {
             if old.is_none() && mirror.checkpoint.is_copying && self.lake.settings.isolates_tables {
                 mirror.first_stamped = Some(next_offset - 1);
             }
-            let altered = old.is_some_and(|old| old != stamp).then_some(next_offset - 1);
+            let altered = old
+                .is_some_and(|old| old != stamp || has_failed && mirror.is_changed)
+                .then_some(next_offset - 1);
             if let Some(offset) = altered.or(mirror.first_stamped.filter(|_| mirror.has_streamed)) {
                 mirror.doubt(offset);
                 mirror.checkpoint.needs_barrier = true;

@@ -31,6 +31,7 @@ impl Lake {
         let schema = plan.schema.renumbered();
         (1..).zip(&mut plan.mapping.columns).for_each(|(field, column)| column.field = field);
         plan.mapping.last_field = schema.highest_field_id();
+        plan.mapping.retired.clear();
         let design = design(source, &choice, &schema, &plan.mapping)?;
         let checkpoint = Checkpoint {
             connector: settings.connector.clone(),
