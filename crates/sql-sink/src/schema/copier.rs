@@ -340,6 +340,7 @@ impl Copier {
         self.store_pipeline(&mut runner).await?;
         let mut session = read_only(&self.settings.address, "target").await?;
         self.extend_prepared(&mut runner, &mut session).await?;
+        let rejected_partitions = std::mem::take(&mut runner.rejected);
         let mut pass = self.begin_pass(&mut runner, stage).await?;
         if let Some(pass) = &mut pass {
             pass.clear_way(&mut runner).await?;
@@ -363,8 +364,7 @@ impl Copier {
             pass.end(&mut runner).await?;
         }
         runner.unlock().await?;
-        omissions.append(&mut runner.rejected);
-        Ok(omissions)
+        Ok([omissions, rejected_partitions, runner.rejected].concat())
     }
 
     async fn extend_prepared(

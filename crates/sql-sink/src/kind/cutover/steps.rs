@@ -77,6 +77,7 @@ impl SqlCutover<'_> {
         configure_comparison(&pipeline.sink, &mut options);
         let all = self.source_tables().await?;
         let captured = self.captured(pipeline, &all, &options).await?;
+        self.ignore_unlogged_columns(pipeline, captured.scope(), &mut options).await?;
         let addresses = [self.source.address(), self.target.address()];
         let sink = Some(&pipeline.sink);
         let scope = captured.scope();

@@ -7,7 +7,9 @@ use highwater_cdc::schema::{ColumnSchema, LogicalType, Mask};
 use highwater_connector::{Config, Dialect};
 use highwater_control::connector::{Connector, Pipeline, is_set};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{CutoverTarget as _, Difference, Impact, Marker, refused};
+use highwater_control::kind::{
+    CUTOVER_REFUSED, CutoverTarget as _, Difference, Impact, Marker, refused,
+};
 use highwater_control::remedy::RETRY;
 use highwater_control::text::{plain, printable, shell_word};
 use highwater_database::{Fields, ReadOnlySession, WritableSession};
@@ -369,6 +371,20 @@ impl SqlCutover<'_> {
             tables.extend((!columns.is_empty()).then_some(Table { name, copy, columns }));
         }
         Ok(tables)
+    }
+
+    /// Adds the hidden columns of unlogged tables to `options`. No description in the trail lists them.
+    pub(super) async fn ignore_unlogged_columns(
+        &mut self,
+        pipeline: &Pipeline,
+        scope: Scope<'_>,
+        options: &mut CopyOptions,
+    ) -> Result<(), CommandError> {
+        match self.plan_unlogged(pipeline, scope, options).await {
+            // A rehearsal has listed this obstacle already.
+            Err(error) if error.code == CUTOVER_REFUSED => Ok(()),
+            planned => planned.map(drop),
+        }
     }
 
     /// Returns the errors with which [`Self::copy_unlogged`] would refuse. Changes nothing.
