@@ -5,7 +5,6 @@
 import json
 
 from testing.e2e.iceberg.lake_test import LakeTest
-from testing.e2e.verify.engines import PASSWORD
 from testing.support.waiting import wait_until
 
 AGE = "iceberg.erasure.max.age.ms"
@@ -26,7 +25,7 @@ class Erasure(LakeTest):
 
     def test_an_age_that_is_removed_from_the_file_returns_to_seven_days(self):
         def apply(settings):
-            source = {"url": self.source.url(), "password": PASSWORD}
+            source = {"url": self.source.url()}
             sink = {"url": self.lake.url(), "settings": settings}
             file = self.server.folder / "pipeline.json"
             file.write_text(json.dumps({"name": self.name, "source": source, "destinations": {"sink": sink}}))

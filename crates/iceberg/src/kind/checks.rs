@@ -107,10 +107,11 @@ pub(super) fn refuse_collisions(lake: &LakeReader, tables: &[Listed]) -> Result<
         if let Some(other) = sources.insert(copy.clone(), source.clone()) {
             let what = format!("{other} and {source} would both become the Iceberg table {copy}");
             // The table that has the copy keeps it, and otherwise one whose name is unchanged.
-            let owner =
-                lake.state()?.tables.into_keys().find(|known| [&source, &other].contains(&known));
-            let keeps_name =
-                owner.map_or(source.ends_with(&format!(".{}", copy.table)), |it| it == source);
+            let known = lake.state()?.tables;
+            let rank = |name: &String| {
+                (known.contains_key(name), name.ends_with(&format!(".{}", copy.table)))
+            };
+            let keeps_name = rank(&source) > rank(&other);
             let renamed = if keeps_name { other } else { source };
             let setting = format!("{}={}_2", table_key(&renamed, "name"), copy.table);
             return Err(rejected(
