@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use highwater_cdc::SnapshotMark;
 use highwater_cdc::repair::Repair;
+use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{Cleanup, Ending, TableRead, after_last_row, before_first_row};
 use highwater_cdc::task::vanished::{Search, Vanished};
 use highwater_connector::{ConnectorError, Fact, Generation, Retry, SourceItem, TaskStore};
@@ -502,6 +503,10 @@ impl Incremental {
             )?;
         }
         delivery.clean_up(&table, cleanup, &stamp, turn.items)?;
+        let has_merged = job.cursor.has_merged && job.rows > 0 && cleanup == Cleanup::EndMark;
+        if let Some(SourceItem::Record(end)) = turn.items.last_mut().filter(|_| has_merged) {
+            end.headers.push((MERGED_HEADER, "1".into()));
+        }
         if cleanup != Cleanup::Tombstones {
             return Ok(complete(active, turn));
         }

@@ -48,6 +48,9 @@ pub(crate) struct JobCursor {
     /// Whether consumers had rows of the table when the job first began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) is_repeat: Option<bool>,
+    /// Whether the table may have been written to before it was published.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_merged: bool,
     /// The last key that was delivered.
     pub(crate) after: Option<Key>,
     /// Whether the end of the table was reached.
@@ -81,6 +84,7 @@ impl Cursor for JobCursor {
     }
 
     fn inherit(&mut self, replaced: &Job) {
+        self.has_merged |= replaced.cursor.has_merged;
         self.is_repeat =
             self.is_repeat.or(replaced.cursor.is_repeat.filter(|_| replaced.replaces()));
     }
@@ -88,6 +92,6 @@ impl Cursor for JobCursor {
 
 /// Discards a job's progress.
 pub(crate) fn restart(job: &mut Job) {
-    let JobCursor { scope, is_repeat, .. } = std::mem::take(&mut job.cursor);
-    (job.rows, job.cursor) = (0, JobCursor { is_repeat, ..JobCursor::new(scope) });
+    let JobCursor { scope, is_repeat, has_merged, .. } = std::mem::take(&mut job.cursor);
+    (job.rows, job.cursor) = (0, JobCursor { is_repeat, has_merged, ..JobCursor::new(scope) });
 }

@@ -132,7 +132,8 @@ impl Tracker {
             (Scope::Partition(_), true) => "that partition is read".to_owned(),
             (_, true) => format!("{name} is read in a snapshot"),
         };
-        let cursor = JobCursor::new(scope.clone());
+        let has_merged = matches!(kind, DriftKind::Added);
+        let cursor = JobCursor { has_merged, ..JobCursor::new(scope.clone()) };
         match (is_read, scope) {
             (true, _) => self
                 .jobs
