@@ -179,7 +179,7 @@ class Bucket(AnyTarget, BucketTest):
         self.sql("UPDATE items SET note = (SELECT string_agg(md5(id || '-' || k), '') FROM generate_series(1, 50) k)")
         self.assert_mirrored()
         self.stop_sink()
-        shutil.rmtree(self.server.data / "iceberg-indexes")
+        shutil.rmtree(self.server.folder / "highwater-data/iceberg-indexes")
         # The footer is in a later block, so the first failing read is that of a page header.
         self.gateway.rule = lambda request: (
             Reply(503) if request.headers.get("range") == "bytes=0-524287" else request.forward()
