@@ -5,11 +5,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use highwater_cdc::apply::is_source_envelope;
-use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns, stated_format};
+use highwater_cdc::decode::{
+    ChangeEvent, Image, Operation, SOURCE_HEADER, key_columns, stated_format,
+};
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_connector::{
-    ColumnStates, HW_HEADER, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER, OLD_KEY_HEADER,
-    STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
+    ColumnStates, HW_HEADER, Header, Hw, LogRecord, NEW_KEY_HEADER, NO_CASCADE_HEADER,
+    OLD_KEY_HEADER, STATES_HEADER, SchemaAndValue, SinkContext, SinkRecord, Value, ValueFormat,
 };
 
 use super::action::{action, remove_placeholders};
@@ -216,7 +218,10 @@ fn with_key(record: &SinkRecord) -> SinkRecord {
         (Value::text(name), Value::text(text))
     };
     let key = image.map_or(Value::Null, |image| Value::map(image.0.into_iter().map(column)));
-    SinkRecord { key: SchemaAndValue::schemaless(key), ..record.clone() }
+    // As on a converted tombstone, this header shows that no transform removes envelopes.
+    let value = SchemaAndValue::schemaless(Value::Null);
+    let headers = vec![Header { name: SOURCE_HEADER.into(), value }];
+    SinkRecord { key: SchemaAndValue::schemaless(key), headers, ..record.clone() }
 }
 
 fn source_time_us(record: &SinkRecord) -> Option<i64> {

@@ -91,8 +91,7 @@ impl TopicTables {
         }
         // If the sink's transforms remove the envelopes, the topic names the target table. The worker
         // then removes the header from the converted record.
-        let has_envelopes = record.is_raw()
-            || record.headers.iter().any(|it| &*it.name == SOURCE_HEADER)
+        let has_envelopes = record.headers.iter().any(|it| &*it.name == SOURCE_HEADER)
             || seen().any(|(source, _)| source.table.is_some())
             || table_name(settings, &record.topic, &SourceNames::default()).is_err();
         if let Some(json) = header(original, SOURCE_HEADER).filter(|_| has_envelopes) {
