@@ -3,8 +3,8 @@
 import json
 
 from testing.e2e.pipelines.shop import ShopTest
+from testing.e2e.rules.heartbeats import stale_tables
 from testing.support.waiting import wait_until
-from testing.support.websocket import WebSocket
 
 
 def rules(tests, tables=("public.orders",)):
@@ -16,10 +16,7 @@ class Creation(ShopTest):
         return {"url": self.receiver.origin, "mode": mode, "settings": {"http.rules": json.dumps(rules(tests))}}
 
     def stale(self, stream):
-        socket = WebSocket(f"ws://{self.server.http}/services/v2/stream/{stream}?begin=now&heartbeat=1")
-        self.addCleanup(socket.close)
-        records = (record for message in socket.messages() for record in json.loads(message))
-        return next(record["capture"].get("stale") for record in records if "capture" in record)
+        return stale_tables(self.server, stream)
 
     def test_a_mistaken_rule_is_rejected_before_anything_exists(self):
         self.serve()

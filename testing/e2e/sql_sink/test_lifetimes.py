@@ -7,6 +7,7 @@ import socket
 import time
 
 from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient
 
 from testing.e2e.sql_sink.sink_test import SinkTest
 from testing.support.waiting import wait_until
@@ -42,6 +43,15 @@ class Lifetimes(SinkTest):
         self.produce("late", "last")
         self.expect("last")
         self.assertEqual(self.delivered().split(), ["meanwhile", "last"])
+
+        # The deletion of the group has the effect of its expiry.
+        self.stop()
+        admin, group = AdminClient({"bootstrap.servers": self.server.kafka}), f"connect-{self.name}"
+        admin.delete_consumer_groups([group])[group].result()
+        self.produce("late", "expired")
+        self.resume()
+        self.expect("expired")
+        self.assertEqual(self.delivered().split(), ["meanwhile", "last", "expired"])
 
     def test_now_outlasts_an_empty_target(self):
         self.capture()

@@ -1,5 +1,8 @@
 """Tombstones and truncates on per-table topics, which have neither one writer nor one order."""
 
+import json
+import shlex
+
 from testing.e2e.sql_sink.sink_test import SinkTest
 
 PER_TABLE = {"topic.routing": "table"}
@@ -32,6 +35,48 @@ class TableTopics(SinkTest):
         self.highwater("snapshot", "other", "public.t", "--wait")
         self.shows(f"SELECT id FROM {self.name}", "1", "4")
         self.shows("SELECT id FROM other", "2", "3")
+
+    def test_two_databases_on_one_topic(self):
+        topic, source, second = f"{self.name}.public.t", f"{self.name}-source", "second"
+        self.source("INSERT INTO t VALUES (2, 'second'), (3, 'third')")
+        self.cluster.run(f"CREATE DATABASE {second}")
+        self.cluster.run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)", second)
+        self.replicate({"topics": topic, "collection.name.format": "${source.db}"}, PER_TABLE)
+        self.shows(f"SELECT id FROM {self.name}", "1", "2", "3")
+        config = self.server.rest("GET", f"/connectors/{source}/config")
+        config |= dict.fromkeys(["name", "database.dbname", "topic.prefix", "slot.name"], second)
+        config |= {"transforms": "one", "transforms.one.type": "RegexRouter"}
+        config |= {"transforms.one.regex": ".*public.t", "transforms.one.replacement": topic}
+        self.server.rest("PUT", f"/connectors/{second}/config", config)
+        self.addCleanup(self.highwater, "connector", "delete", second, "--drop-slot", check=False)
+        self.shows(f"SELECT id FROM {second}", "1", "2", "3")
+
+        # The newest records of the vanished keys are the other table's row and tombstone.
+        self.cluster.run("DELETE FROM t WHERE id = 3", second)
+        self.shows(f"SELECT id FROM {second}", "1", "2")
+        self.source("ALTER TABLE t ALTER id TYPE int USING id * id")
+        self.highwater("snapshot", source, "public.t", "--wait")
+        self.shows(f"SELECT id FROM {self.name}", "1", "4", "9")
+        self.shows(f"SELECT id FROM {second}", "1", "2")
+        self.highwater("snapshot", second, "public.t", "--wait")
+        self.wait("it warns", lambda: "removed no rows" in str(self.server.rest("GET", f"/connectors/{second}/status")))
+
+    def test_a_tombstone_without_its_delete(self):
+        topic = f"{self.name}.public.t"
+        self.replicate({"topics": topic}, PER_TABLE)
+        self.expect("first")
+        self.stop()
+        self.source("DELETE FROM t")
+        read = f"kcat -C -b {self.server.kafka} -t {topic} -c 3 -J"
+        tombstone = json.loads(self.shell(read).splitlines()[2])
+        # This topic is the first one as compaction leaves it.
+        compacted, headers = f"{self.name}-compacted", tombstone["headers"]
+        self.highwater("topic", "create", compacted)
+        flags = shlex.join(f"-H{name}={value}" for name, value in zip(headers[::2], headers[1::2], strict=True))
+        self.shell(f"kcat -P -b {self.server.kafka} -t {compacted} -Z -K '|' {flags}", text=tombstone["key"] + "|\n")
+        self.rest("PATCH", "/config", {"topics": compacted})
+        self.resume()
+        self.shows("SELECT id FROM t")
 
     def test_an_unordered_truncate(self):
         topic = f"{self.name}.public.t"

@@ -1,0 +1,108 @@
+"""A reader that was created by hand gets the right records, or is reported."""
+
+# suite: full
+
+import json
+import re
+import shlex
+
+from testing.e2e.pipelines.shop import ShopTest
+from testing.e2e.rules.heartbeats import stale_tables
+from testing.support.barrier import await_barrier
+from testing.support.waiting import wait_until
+
+
+def notes(value):
+    test = {"objectNames": ["public.orders"], "where": {"note": {"eq": value}}}
+    return json.dumps([{"action": "include", "filter": test}])
+
+
+class Receivers(ShopTest):
+    def capture(self, settings=None):
+        self.serve()
+        login = {"hostname": "127.0.0.1", "port": self.cluster.port, "user": "open", "dbname": "shop"}
+        config = {"connector.class": "postgres", "topic.prefix": "shop"} | (settings or {})
+        self.server.rest("PUT", "/connectors/shop/config", config | {f"database.{k}": v for k, v in login.items()})
+        await_barrier(self.server, "shop")
+
+    def put(self, mode, settings=None):
+        config = {"connector.class": "HttpSink", "topics": "shop", "http.url": self.receiver.origin, "http.mode": mode}
+        return self.server.request("PUT", f"/connectors/{mode}/config", config | (settings or {}))
+
+    def start(self, mode, settings=None):
+        answer = self.put(mode, settings)
+        self.assertEqual(answer.status, 201, answer.body)
+        wait_until("it has a start", lambda: self.server.rest("GET", f"/connectors/{mode}/offsets")["offsets"])
+
+    def reports(self, name, text):
+        def status():
+            return json.dumps(self.server.rest("GET", f"/connectors/{name}/status"))
+
+        wait_until(f"{name} reports {text}", lambda: text in status(), 60, 0.2, status)
+
+    def test_a_copy_needs_old_rows_at_creation_and_later(self):
+        self.sql("""ALTER TABLE orders REPLICA IDENTITY FULL, ADD body text, ALTER body SET STORAGE EXTERNAL;
+            UPDATE orders SET body = repeat('x', 9000)""")
+        self.capture()
+        self.cluster.run("ALTER DATABASE shop ALLOW_CONNECTIONS false")
+        self.assertIn("did not answer", self.put("copy", {"http.rules": notes("b")}).body)
+        self.cluster.run("ALTER DATABASE shop ALLOW_CONNECTIONS true")
+        self.start("copy", {"http.rules": notes("b")})
+        self.assertIn(
+            "only to later records", self.highwater("connector", "patch", "copy", f"http.rules={notes('a')}", "--wait")
+        )
+        self.sql("ALTER TABLE orders REPLICA IDENTITY DEFAULT; UPDATE orders SET note = 'a'")
+        self.reports("copy", "lacked its old row")
+
+    def test_a_copy_without_existing_rows_is_incomplete(self):
+        self.capture({"snapshot.mode": "no_data"})
+        self.put("copy")
+        self.reports("copy", "SINK_HISTORY_INCOMPLETE")
+
+    def test_a_skip_of_the_source_is_reported_after_a_restart(self):
+        self.capture()
+        self.start("copy")
+        self.start("events")
+        self.sql("INSERT INTO orders VALUES (2, 'delivered')")
+        wait_until("both get the row", lambda: self.sent().count("delivered") == 2)
+        self.highwater("connector", "stop", "shop")
+        self.server.stop()
+        self.server.start()
+        self.sql("INSERT INTO orders VALUES (3, 'skipped')")
+        plan = self.highwater("offsets", "set", "shop", "--dry-run", "--to", self.sql("SELECT pg_current_wal_lsn()"))
+        self.highwater(*shlex.split(re.search(r"apply +highwater (.*)", plan)[1]))
+        self.highwater("connector", "resume", "shop")
+        self.sql("INSERT INTO orders VALUES (4, 'later')")
+        self.reports("copy", "was moved")
+        self.reports("events", "was moved")
+
+    def test_a_converted_delete_without_its_old_row_passes_a_rule(self):
+        mask = {"type": "org.apache.kafka.connect.transforms.ReplaceField$Value", "exclude": "card"}
+        self.capture({"transforms": "a"} | {f"transforms.a.{key}": value for key, value in mask.items()})
+        self.start("events", {"http.rules": notes("old order")})
+        self.sql("DELETE FROM orders")
+        wait_until("the delete arrives", lambda: '"op":"d"' in self.sent())
+
+    def test_a_delete_does_not_overtake_across_a_rename(self):
+        self.capture()
+        self.receiver.respond = lambda _: 503
+        self.start("events", {"http.body": "row", "http.url.path": "/{key}"})
+        for statement in "UPDATE orders SET note = 'a'", "ALTER TABLE orders RENAME id TO n", "DELETE FROM orders":
+            self.sql(statement)
+        self.reports("events", '"waiting": "2"')
+        count = len(self.receiver.requests)
+        wait_until("the update is retried", lambda: len(self.receiver.requests) > count)
+        self.assertNotIn("DELETE", [request.method for request in self.receiver.requests])
+
+    def test_a_table_that_leaves_the_rules_by_a_rename_is_stale(self):
+        self.capture()
+        self.highwater("stream", "create", "app", "--trail", "shop", "--include", "public.orders")
+        self.sql("DROP TABLE salaries; ALTER TABLE orders RENAME TO salaries; DELETE FROM salaries")
+        wait_until("it is named", lambda: "public.salaries" in (stale_tables(self.server, "app") or []))
+
+    def test_the_unpublished_inserts_of_a_new_table_are_reported(self):
+        self.serve()
+        self.write({"hook": {"url": self.receiver.origin, "mode": "events"}})
+        self.apply()
+        self.sql("BEGIN; CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1); COMMIT")
+        self.reports("shop-hook", "may have missed changes of public.late")
