@@ -183,6 +183,14 @@ class Long(LakeTest):
         self.table("away").rename(self.table("t"))
         wait_until("it is read again", lambda: self.fact("rows_written") == "1" and not self.fact("warnings"))
 
+    def test_an_attached_table_leaves_its_own_copy(self):
+        self.sql("""CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id);
+            CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)""")
+        self.replicate()
+        for change in ("ATTACH PARTITION t FOR VALUES IN (1)", "DETACH PARTITION t"):
+            self.sql(f"ALTER TABLE p {change}")
+            self.assert_mirrored()
+
     def metadata_file(self, table):
         folder = self.table(table) / "metadata"
         return folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json"

@@ -41,6 +41,9 @@ impl Applier {
         }
         self.layouts.remove(change.table);
         self.note_departed_rows(change, &ddl)?;
+        if ddl.columns.is_empty() && ddl.actions.contains(&SchemaAction::PartitionAttached) {
+            return self.remove_attached(change, &ddl);
+        }
         let mut entries = self.lake.state.ledger.tables.values();
         if ddl.columns.is_empty()
             || entries.any(|entry| entry.is_split && entry.table_id == ddl.table_id)
@@ -123,6 +126,16 @@ impl Applier {
         // The rows of an attached partition follow without snapshot marks.
         let root = ddl.parents.last().filter(|_| may_change_rows(ddl));
         root.map_or(Ok(()), |root| self.doubt(Change { table: &root.table, ..change }))
+    }
+
+    /// Empties the copy of a table whose rows now arrive under the name of a partitioned table.
+    fn remove_attached(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
+        let mut entries = self.lake.state.ledger.tables.iter();
+        let own = entries
+            .find(|(_, it)| !it.is_removed && it.table_id.is_some() && it.table_id == ddl.table_id);
+        let Some(table) = own.map(|(name, _)| name.clone()) else { return Ok(()) };
+        self.remove(Change { table: &table, ..change }, ddl)
+            .or_else(|error| self.lake.stop_table(&table, error))
     }
 
     /// Empties the copy of a table that was dropped or renamed, unless another table has its name.
