@@ -3,15 +3,19 @@
 # suite: full
 
 from testing.e2e.pipelines.shop import PASSWORD, ShopTest
+from testing.e2e.recovery.pipeline_case import Relay
 from testing.support.mysql import Database
 from testing.support.waiting import wait_until
 
-ROWS = 8000
+ROWS = 100
+# The first run receives nothing from the first row with this note onwards, so the kill is inside the snapshot.
+GATE = "gated row"
 TABLES = f"""
-    CREATE TABLE big (id int PRIMARY KEY, note varchar(20));
+    CREATE TABLE big (id int PRIMARY KEY, note text);
     CREATE TABLE later (id int PRIMARY KEY, note varchar(20));
     CREATE TABLE unkeyed (id int, note varchar(20));
-    INSERT INTO big VALUES {", ".join(f"({number}, 'old')" for number in range(ROWS))};
+    INSERT INTO big VALUES {", ".join(f"({number}, repeat('old', 10000))" for number in range(ROWS))};
+    UPDATE big SET note = '{GATE}' WHERE id >= {ROWS // 2};
     INSERT INTO later VALUES (1, 'old'), (2, 'old');
     INSERT INTO unkeyed VALUES (1, 'old'), (2, 'old')"""
 CHANGES = f"""
@@ -24,13 +28,20 @@ CHANGES = f"""
 
 
 class FromPostgres(ShopTest):
-    # Small steps keep the source in the first table when its first rows arrive.
+    # Small steps and wide rows, which fill a batch, deliver the rows before the gate.
     step = "snapshot.fetch.size"
     big = "big"
 
     def create(self):
-        self.source, self.change = self.url("shop"), self.sql
+        self.source = f"postgres://app@127.0.0.1:{self.gated(self.cluster.port)}/shop"
+        self.change = self.sql
         self.sql(f"{TABLES}; ALTER TABLE unkeyed REPLICA IDENTITY FULL")
+
+    def gated(self, port):
+        self.relay = Relay(port)
+        self.addCleanup(self.relay.close)
+        self.relay.gate = GATE.encode()
+        return self.relay.port
 
     def interrupt(self, settings):
         self.create()
@@ -38,8 +49,10 @@ class FromPostgres(ShopTest):
         destinations = {"sink": self.login("copy"), "hook": {"url": self.receiver.origin, "mode": "events"}}
         self.write(destinations, url=self.source, settings={self.step: "1"} | settings)
         self.apply()
-        wait_until("rows have arrived", lambda: self.rows(self.big), 120, 0.2)
+        wait_until("rows have arrived", lambda: self.relay.silent and self.rows(self.big), 120, 0.2)
         self.server.kill()
+        self.relay.gate = b""
+        self.relay.disconnect()
         self.change(CHANGES)
         self.serve()
         self.highwater("connector", "patch", "shop", f"{self.step}={ROWS}")
@@ -74,6 +87,6 @@ class FromMySql(FromPostgres):
         self.addCleanup(database.stop)
         database.start()
         database.run(f"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON *.* TO app")
-        self.source = f"mysql://app@127.0.0.1:{database.port}/shop"
+        self.source = f"mysql://app@127.0.0.1:{self.gated(database.port)}/shop"
         self.change = lambda statements: database.run(statements, "shop")
         self.change(TABLES)

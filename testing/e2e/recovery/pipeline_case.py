@@ -20,6 +20,8 @@ class Relay:
         self.port = self.listener.getsockname()[1]
         self.sockets = [self.listener]
         self.silent: set[socket.socket] = set()
+        # A connection becomes silent when it reaches these bytes.
+        self.gate = b""
         threading.Thread(target=self._accept, args=(int(port),), daemon=True).start()
 
     def _accept(self, port: int) -> None:
@@ -33,6 +35,9 @@ class Relay:
     def _forward(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while (data := source.recv(65536)) and source not in self.silent:
+                if (gate := self.gate) and gate in data:
+                    self.silent.add(source)
+                    data = data[: data.index(gate)]
                 sink.sendall(data)
         if source not in self.silent:
             with contextlib.suppress(OSError):
@@ -41,6 +46,12 @@ class Relay:
     def silence(self) -> None:
         """Makes the present connections pass nothing on, not even their end. New ones work."""
         self.silent.update(self.sockets)
+
+    def disconnect(self) -> None:
+        """Ends the present connections, also the silent ones."""
+        for each in self.sockets[1:]:
+            with contextlib.suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
         for each in self.sockets:
