@@ -128,13 +128,13 @@ fn implemented(
 #[test]
 fn debezium_keys_reference_matches_the_code() {
     let (restricted, ignored) = debezium_classes();
-    holds_unimplemented("debezium.md", (&restricted, &ignored));
+    holds_unimplemented("debezium-keys.md", (&restricted, &ignored));
 }
 
 #[test]
 fn the_mysql_and_sql_server_pages_list_their_unimplemented_keys() {
-    holds_unimplemented("mysql.md", highwater_mysql::UNIMPLEMENTED_KEYS);
-    holds_unimplemented("sqlserver.md", highwater_sqlserver::UNIMPLEMENTED_KEYS);
+    holds_unimplemented("debezium-keys-mysql.md", highwater_mysql::UNIMPLEMENTED_KEYS);
+    holds_unimplemented("debezium-keys-sqlserver.md", highwater_sqlserver::UNIMPLEMENTED_KEYS);
 }
 
 fn holds_unimplemented(name: &str, (restricted, ignored): (&[Restricted], &[Ignored])) {

@@ -48,6 +48,6 @@ fn the_manual_lists_every_route() {
     };
     let rows: String = ROUTES.iter().map(row).collect();
     let table = format!("| Method and path | Description |\n|---|---|\n{rows}");
-    let path = crates().join("../docs/reference/rest-api.md");
+    let path = crates().join("../docs/reference/routes.md");
     holds(&path, &with_section(&std::fs::read_to_string(&path).unwrap(), "routes", &table));
 }

@@ -74,12 +74,11 @@ mod tests {
     const BEGIN: &str = "<!-- offered:begin -->\n";
     const END: &str = "<!-- offered:end -->";
 
-    /// Checks the table of supported APIs in `kafka-compatibility.md`. With
+    /// Checks the table of supported APIs in `kafka-protocol.md`. With
     /// `HIGHWATER_WRITE_DOCS=1`, the test regenerates the table instead.
     #[test]
     fn documentation_lists_the_supported_apis() {
-        let path =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kafka-compatibility.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../internals/kafka-protocol.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (before, rest) = page.split_once(BEGIN).unwrap();
         let (found, after) = rest.split_once(END).unwrap();
@@ -92,7 +91,7 @@ mod tests {
         if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {
             std::fs::write(path, format!("{before}{BEGIN}{table}{END}{after}")).unwrap();
         } else {
-            assert_eq!(found, table, "HIGHWATER_WRITE_DOCS=1 writes it anew");
+            assert_eq!(found, table, "HIGHWATER_WRITE_DOCS=1 regenerates it");
         }
     }
 

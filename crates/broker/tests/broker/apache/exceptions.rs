@@ -1,5 +1,5 @@
 //! The intended differences from Apache Kafka's responses, with their reasons.
-//! `docs/reference/kafka-compatibility.md` has the same table. Everything else is compared exactly.
+//! `internals/kafka-protocol.md` has the same table. Everything else is compared exactly.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -118,7 +118,7 @@ pub(crate) fn is_compared(setting: &str) -> bool {
 
 #[test]
 fn every_exception_is_documented() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kafka-compatibility.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../internals/kafka-protocol.md");
     let page = std::fs::read_to_string(page).unwrap();
     for exception in EXCEPTIONS {
         let row = format!("| {} | {} |", exception.what, exception.why);

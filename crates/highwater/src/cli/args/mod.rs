@@ -44,8 +44,7 @@ pub(crate) use user::{
     PasswordSource, RoleName, UserAdd, UserArguments, UserChange, UserCommand, UserToken,
 };
 
-/// Captures changes from databases, stores them in a durable log, and delivers them to Kafka clients and over
-/// WebSockets.
+/// Sends every committed change of a database to applications, other databases and Iceberg tables.
 #[derive(Debug, Parser)]
 #[command(name = "highwater", version, propagate_version = true, after_help = AFTER_HELP)]
 pub(crate) struct Cli {

@@ -28,7 +28,7 @@ Examples:
 #[derive(Debug, Args)]
 pub(crate) struct DatabaseUrls {
     /// The source, as postgres://USER[:PASSWORD]@HOST[:PORT]/DATABASE[?sslmode=…], or the same with
-    /// mysql:// or mariadb://. For replicate, also sqlserver://, oracle:// or servicenow://.
+    /// mysql:// or mariadb://. For replicate and verify, also sqlserver://, oracle:// or servicenow://.
     #[arg(value_name = "SOURCE_URL")]
     pub(crate) source: String,
     /// The PostgreSQL, MySQL or MariaDB target, in the same form. For replicate and verify, also Iceberg

@@ -66,7 +66,7 @@ async fn perform(caller: Caller, body: &[u8], action: Action) -> Result<Outcome,
             error.column()
         );
         CommandError::unchanged(Exit::Usage, "REQUEST_INVALID", what)
-            .remedy("send the members that docs/reference/rest-api.md lists")
+            .remedy("send the members that GET /openapi.json lists")
     })?;
     let operations = Arc::clone(&caller.operations);
     let request = Admitted::new(request, &operations.kinds, &operations.host.allowed_paths)?;
