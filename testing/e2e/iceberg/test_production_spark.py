@@ -141,7 +141,7 @@ class Maintenance(CatalogTest):
         # Without statistics, the manifests do not show that Spark's files have the dropped column.
         self.replicate(
             "--sink-set=iceberg.table.public.items.partition.by=bucket(2, id)",
-            "--sink-set=iceberg.properties=write.metadata.metrics.column.note=none",
+            "--sink-set=iceberg.properties=write.metadata.metrics.default=none",
         )
         self.call("rewrite_data_files", REWRITE_ALL)
         rows = spark().sql(f"SELECT file_path FROM rest.{self.name}.items.files")
