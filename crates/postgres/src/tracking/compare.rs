@@ -110,6 +110,8 @@ pub(crate) struct Comparison {
     pub(crate) drifts: Vec<Drift>,
     /// The tables for which the stream may have omitted changes, each with the cause.
     pub(crate) omissions: BTreeMap<TableName, String>,
+    /// The tables that may have been written to before they were published.
+    pub(super) merged: HashSet<TableName>,
 }
 
 /// The working state while the stored table state is compared with the result of one catalog check.
@@ -387,11 +389,19 @@ impl Comparer<'_> {
             true => new.is_empty || table.partitioned,
             false => new.is_empty && table.parent.is_some() && !self.known.contains(&table.name),
         };
+        let is_streamed = is_new && self.is_covered_since_creation(table);
+        // An old table that the operator has just selected owes no earlier changes.
+        let was_unpublished = match self.tracker.checked(table.oid) {
+            Some(old) => old.paths.iter().all(|path| !new.paths.contains(path)),
+            None => !is_streamed && !self.tracker.precedes_check(table.creation.xid),
+        };
+        if was_unpublished {
+            self.result.merged.insert(output.name.clone());
+        }
         if self.tracker.has_old_rows(&output.name) {
             let reason = format!("{} now names another table", output.name);
             return self.report(&output.name, Scope::Whole, reason, DriftKind::Changed);
         }
-        let is_streamed = is_new && self.is_covered_since_creation(table);
         let cause =
             doubt.or_else(|| self.changed_since_creation(table, new).filter(|_| !new.is_empty));
         if is_spare || is_streamed && cause.is_none() {

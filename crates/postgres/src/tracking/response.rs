@@ -45,7 +45,7 @@ impl Tracker {
         survey: &Survey,
         comparison: Comparison,
     ) -> BTreeMap<TableName, Notice> {
-        let Comparison { tables, mut drifts, .. } = comparison;
+        let Comparison { tables, mut drifts, merged, .. } = comparison;
         let gone: Vec<u32> =
             self.tables.keys().copied().filter(|oid| !tables.contains_key(oid)).collect();
         gone.into_iter().for_each(|oid| self.set_table(oid, None));
@@ -69,7 +69,8 @@ impl Tracker {
                 continue;
             }
             replaced.extend(drift.scope.replaces().then(|| drift.name.clone()));
-            notices.extend(self.respond(&drift).map(|notice| (drift.name, notice)));
+            let notice = self.respond(&drift, merged.contains(&drift.name));
+            notices.extend(notice.map(|notice| (drift.name, notice)));
         }
         notices
     }
@@ -82,7 +83,7 @@ impl Tracker {
             false => DriftKind::Changed,
         };
         let reason = format!("{name} no longer exists");
-        self.respond(&Drift { name, scope: Scope::Empty, reason, kind });
+        self.respond(&Drift { name, scope: Scope::Empty, reason, kind }, false);
     }
 
     pub(super) fn forget_unused_names(&mut self) {
@@ -102,7 +103,7 @@ impl Tracker {
         }
     }
 
-    fn respond(&mut self, drift: &Drift) -> Option<Notice> {
+    fn respond(&mut self, drift: &Drift, has_merged: bool) -> Option<Notice> {
         let Drift { name, scope, reason, kind } = drift;
         let settings = &self.settings;
         let is_read = match kind {
@@ -132,7 +133,6 @@ impl Tracker {
             (Scope::Partition(_), true) => "that partition is read".to_owned(),
             (_, true) => format!("{name} is read in a snapshot"),
         };
-        let has_merged = matches!(kind, DriftKind::Added);
         let cursor = JobCursor { has_merged, ..JobCursor::new(scope.clone()) };
         match (is_read, scope) {
             (true, _) => self
