@@ -523,6 +523,18 @@ mod tests {
     }
 
     #[test]
+    fn extracting_a_column_hides_the_others() {
+        for (field, hides) in [("after", false), ("id", true)] {
+            let pairs = [
+                ("transforms", "a"),
+                ("transforms.a.type", "@ExtractField$Value"),
+                ("transforms.a.field", field),
+            ];
+            assert_eq!(Chain::new(&config(&pairs)).unwrap().hides_fields(), hides, "{field}");
+        }
+    }
+
+    #[test]
     fn overlong_list_is_rejected_early() {
         let many: Vec<String> = (0..200_000).map(|number| number.to_string()).collect();
         let problems = Chain::new(&config(&[("predicates", &many.join(","))])).unwrap_err();

@@ -106,3 +106,25 @@ class Receivers(ShopTest):
         self.apply()
         self.sql("BEGIN; CREATE TABLE late (id int PRIMARY KEY); INSERT INTO late VALUES (1); COMMIT")
         self.reports("shop-hook", "may have missed changes of public.late")
+        self.sql("""BEGIN; DROP TABLE orders; CREATE TABLE orders (id int PRIMARY KEY);
+            INSERT INTO orders VALUES (1); COMMIT""")
+        self.reports("shop-hook", "may have missed changes of public.orders")
+
+    def test_a_rest_edit_of_a_copys_rules_warns(self):
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
+        self.capture()
+        self.start("copy")
+        self.assertIn("only to later records", self.put("copy", {"http.rules": notes("a")}).body)
+        self.assertNotIn("only to later records", self.put("copy", {"http.rules": notes("a")}).body)
+
+    def test_a_table_that_leaves_an_exclusion_is_reported_beside_its_successor(self):
+        self.capture()
+        rules = [{"action": "exclude", "filter": {"objectNames": ["public.salaries"]}}]
+        self.start("events", {"http.rules": json.dumps(rules)})
+        self.sql("""DROP TABLE orders; ALTER TABLE salaries RENAME TO orders; DELETE FROM orders;
+            CREATE TABLE salaries (id int PRIMARY KEY); INSERT INTO salaries VALUES (1)""")
+        await_barrier(self.server, "shop")
+        self.highwater("connector", "restart", "events")
+        self.sql("INSERT INTO orders VALUES (2, 'exposed')")
+        wait_until("the row arrives", lambda: "exposed" in self.sent())
+        self.reports("events", "no longer applies to public.orders")

@@ -149,7 +149,7 @@ impl Rules {
     /// matches nothing in `tables`.
     pub(super) fn unmatched(&self, tables: &[DescribedTable]) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (number, Rule { filter, .. }) in (1..).zip(&self.0) {
+        for (number, Rule { filter, action, .. }) in (1..).zip(&self.0) {
             let has_name = |pattern: &str, table: &DescribedTable| {
                 filter
                     .table_names(&table.description.table, Some(&table.aliases))
@@ -159,10 +159,10 @@ impl Rules {
             let names = filter.object_names.iter().filter(is_unknown);
             warnings.extend(names.map(|name| format!("{name} in rule {number} matches no table")));
             for pattern in filter.object_names.iter().filter(|pattern| !pattern.contains('*')) {
-                warnings.extend(filter.lost_table(pattern, tables).map(|table| {
+                warnings.extend(filter.lost_table(pattern, *action, tables).map(|table| {
                     format!(
                         "{pattern} in rule {number} no longer applies to {table}, which was detached \
-                         or took another table's name, and matches no other table"
+                         or took another table's name, according to the records"
                     )
                 }));
             }
@@ -390,12 +390,20 @@ impl Filter {
         std::iter::once(table).chain(parents.chain(former).map(String::as_str))
     }
 
-    /// Returns an existing table that `pattern` has matched, if the pattern now matches none.
-    fn lost_table<'a>(&self, pattern: &str, tables: &'a [DescribedTable]) -> Option<&'a str> {
+    /// Returns an existing table that `pattern` no longer matches. A successor satisfies an inclusion,
+    /// but the table that has left an exclusion is delivered.
+    fn lost_table<'a>(
+        &self,
+        pattern: &str,
+        action: Action,
+        tables: &'a [DescribedTable],
+    ) -> Option<&'a str> {
         let mut lost = None;
         for DescribedTable { description, aliases } in existing(tables) {
             let table = description.table.as_str();
-            if self.table_names(table, Some(aliases)).any(|name| fits(pattern, name)) {
+            if action == Action::Include
+                && self.table_names(table, Some(aliases)).any(|name| fits(pattern, name))
+            {
                 return None;
             }
             if aliases.former_tables.iter().any(|name| fits(pattern, name))
@@ -448,10 +456,11 @@ impl Filter {
     }
 
     /// Returns true if a column that the table gets later counts as NULL in this record. A filter for
-    /// several tables may have passed earlier rows, and a delete may concern a row that has passed.
+    /// any table may have passed earlier rows, and a delete may concern a row that has passed.
     fn assumes_null(&self, change: &ChangeEvent<'_>) -> bool {
-        let is_named = matches!(&self.object_names[..], [name] if !name.ends_with('*'));
-        is_named && change.envelope.after.is_some()
+        let is_named = !self.object_names.is_empty()
+            && self.object_names.iter().all(|name| !name.contains('*'));
+        change.operation == Operation::SnapshotRow || is_named && change.envelope.after.is_some()
     }
 
     fn has_values(

@@ -360,7 +360,7 @@ async fn a_rule_tests_the_rows_from_before_its_column_was_renamed_or_added() {
             [json!({"where": {column: {"eq": "on"}}}), json!({"columnValues": {column: ["on"]}})]
         {
             let mut source = Source::new();
-            filter["objectNames"] = json!(["public.orders"]);
+            filter["objectNames"] = json!(["public.orders", "public.pages"]);
             source.insert("orders#T", "1:note=a 2:state=on");
             source.insert("orders#T", "1:note=b 2:state=off");
             source.insert("orders#T", "1:note=c 2:status=on 3:added=on");

@@ -96,9 +96,12 @@ impl Profile {
 
     /// Returns true if the transform masks or removes fields of a record's value.
     pub(crate) fn hides_fields(&self) -> bool {
-        self.place == RecordPart::Value
-            && matches!(self.kind, "MaskField" | "ReplaceField")
-            && self.may_withhold(self.place)
+        match self.kind {
+            _ if self.place != RecordPart::Value => false,
+            "MaskField" | "ReplaceField" => self.may_withhold(self.place),
+            "ExtractField" => !self.read.iter().any(|field| ROWS.contains(&field.as_str())),
+            _ => false,
+        }
     }
 
     /// Returns true if a change event still names its table in `source` after the transform.

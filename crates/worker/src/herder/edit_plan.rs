@@ -91,7 +91,7 @@ impl Herder {
         edit.warnings =
             self.effects(&plan, Reconfiguration { before: &stored, after: &wanted }).await;
         edit.warnings.extend(plan.warnings());
-        edit.warnings.extend(self.reselection(name, &wanted));
+        edit.warnings.extend(Self::reselection(&stored, &wanted));
         if options.strict && wanted.get(Self::RULES) != stored.get(Self::RULES) {
             let review = self.review_rules(&plan).await;
             edit.problems.extend(Self::rule_problem(&review, stored.get(Self::RULES)));

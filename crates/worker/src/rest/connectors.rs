@@ -104,10 +104,21 @@ pub(crate) async fn put_config(
 ) -> Result<Response, Refusal> {
     let properties = whole(given)?;
     herder.check_undeclared(&name)?;
+    let before = herder.properties(&name).unwrap_or_default();
     match herder.put_config(&name, properties).await? {
         Put::Created => created(&herder, &name),
-        Put::Updated => Ok(Json(info_json(&herder, &name)?).into_response()),
+        Put::Updated => Ok(updated(&herder, &name, &before)?.into_response()),
     }
+}
+
+fn updated(herder: &Herder, name: &str, before: &Properties) -> Answer {
+    let mut info = info_json(herder, name)?;
+    let after = herder.properties(name)?;
+    if let Some(warning) = Herder::reselection(before, &after) {
+        tracing::warn!(connector = name, "{warning}");
+        info["warnings"] = json!([warning]);
+    }
+    Ok(Json(info))
 }
 
 /// Query parameters of `PATCH`, a Highwater extension.
@@ -125,8 +136,9 @@ pub(crate) async fn patch_config(
 ) -> Answer {
     let patch = given.into_iter().map(|(key, value)| (key, value.into_inner())).collect();
     herder.check_undeclared(&name)?;
+    let before = herder.properties(&name).unwrap_or_default();
     herder.patch_config(&name, &patch, condition.revision.as_deref()).await?;
-    info_json(&herder, &name).map(Json)
+    updated(&herder, &name, &before)
 }
 
 /// Query parameters of `DELETE`, a Highwater extension.

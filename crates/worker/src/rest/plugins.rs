@@ -145,7 +145,8 @@ pub(crate) async fn validate(
             verdict["highwater"]["unchanged"] = json!(is_stored);
         }
         let mut warnings = plan.warnings();
-        warnings.extend(herder.reselection(&plan.name, &unmasked));
+        let stored = herder.properties(&plan.name).ok();
+        warnings.extend(stored.and_then(|stored| Herder::reselection(&stored, &unmasked)));
         warnings.extend(rule_warnings.into_iter().map(|warning| warning.what));
         if !warnings.is_empty() {
             verdict["highwater"]["warnings"] = json!(warnings);
