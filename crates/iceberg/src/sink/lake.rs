@@ -79,7 +79,7 @@ impl Lake {
         };
         let load = || self.catalog.load(&self.settings.table_name(source));
         self.settings.table_options.erasure_age.is_some()
-            && load().is_ok_and(|table| table.is_some_and(has_files))
+            && load().map_or(true, |table| table.is_some_and(has_files))
     }
 
     /// Adds a table to [`Self::mirrors`]. A missing table is created if there is a layout for it.
@@ -122,7 +122,10 @@ impl Lake {
         }
         entry.copy_id = copy_id.or(entry.copy_id.take());
         if is_other || checkpoint.commits < entry.commits {
-            tracing::warn!(table = source, "the Iceberg table was dropped or replaced");
+            tracing::warn!(
+                table = source,
+                "the Iceberg table was dropped or replaced; a copy under an earlier name is neither updated nor erased"
+            );
             entry.note(Defect::Lost, last_offset);
         } else if checkpoint.commits > entry.commits {
             checkpoint.defects.iter().for_each(|(defect, offset)| entry.note(*defect, *offset));

@@ -38,7 +38,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
         return Some(Finding::new(
             Severity::Warning,
             "TABLE_STALE",
-            what.clone(),
+            fact("warnings").unwrap_or(what).clone(),
             effect,
             remedy.clone(),
         ));

@@ -7,7 +7,7 @@ use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
 use highwater_connector::{Dialect, TableDescription};
 
-use super::{Applier, Change, Layout, Mirror, Result, bad_record};
+use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
 
 const DESCRIPTION_ATTEMPTS: u32 = 20;
 const DESCRIPTION_PAUSE: Duration = Duration::from_millis(100);
@@ -147,6 +147,14 @@ impl Applier {
             return Ok(());
         }
         entry.is_removed = true;
+        if entry.defects.contains_key(&Defect::Lost)
+            && !self.lake.mirrors.contains_key(change.table)
+        {
+            tracing::warn!(
+                table = change.table,
+                "the copy of a removed table was not found; if the catalog hides it, drop it"
+            );
+        }
         self.doubt(change)?;
         let mirror = self.admit(change, None)?.filter(|mirror| !mirror.checkpoint.is_history);
         mirror.map_or(Ok(()), Mirror::truncate)
