@@ -178,7 +178,7 @@ impl Run<'_> {
         );
         let remedy = format!(
             "find the application that still uses the source, and run one of these lines\n    {}\n    \
-             {} --apply-changes  # applies them, over any newer rows of the target\n    {}",
+             {} --apply-changes  # applies them, over the target's rows with equal keys, such as new serial ids\n    {}",
             self.listing(marker),
             self.command(pipeline),
             self.discarding(marker),

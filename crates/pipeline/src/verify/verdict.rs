@@ -41,7 +41,7 @@ pub(crate) fn outcome(
         return Err(CommandError::unchanged(Exit::Failed, INCOMPLETE, what)
             .remedy("pass the unchecked columns to --ignore-columns, or omit --strict"));
     }
-    // Release 0.3.0 passes a replica without the source's views, defaults or grants.
+    // Scripts rely on a replica passing without the source's views, defaults or grants.
     let notes = comparison.notes.len();
     if is_strict && notes > 0 {
         let what = format!("the rows are equal, but --strict rejects {notes} notes");

@@ -16,11 +16,11 @@ const ENGINE: Engine = Engine::MySql;
 
 /// A table's triggers are one group, because they fire in the order of their creation.
 const OBJECTS: [&str; 3] = [
-    "SELECT routine_type, routine_name, definer, CONCAT(LOWER(routine_type), ' ', routine_name), database_collation
+    "SELECT routine_type, routine_name, definer, CONCAT(LOWER(routine_type), ' ', routine_name), database_collation, collation_connection
      FROM information_schema.routines WHERE routine_schema = DATABASE() AND routine_type IN ('FUNCTION', 'PROCEDURE') ORDER BY 1, 2",
-    "SELECT 'VIEW', table_name, definer, CONCAT('view ', table_name), '' FROM information_schema.views
+    "SELECT 'VIEW', table_name, definer, CONCAT('view ', table_name), '', collation_connection FROM information_schema.views
      WHERE table_schema = DATABASE() ORDER BY 2",
-    "SELECT 'TRIGGER', trigger_name, definer, CONCAT('the triggers of ', event_object_table), database_collation
+    "SELECT 'TRIGGER', trigger_name, definer, CONCAT('the triggers of ', event_object_table), database_collation, collation_connection
      FROM information_schema.triggers WHERE trigger_schema = DATABASE() ORDER BY event_object_table, action_order, trigger_name",
 ];
 
@@ -31,19 +31,24 @@ struct Defined {
     group: String,
     /// The collation that the database had when the object was created. Empty for a view.
     collation: String,
+    /// The collation of the object's literals, from the session that created it.
+    literals: String,
 }
 
 async fn read(database: &mut Database) -> Result<Vec<Defined>, Error> {
     let mut objects = Vec::new();
     for sql in OBJECTS {
-        let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 5]>::try_from);
-        for [keyword, name, definer, group, collation] in rows.filter(|row| !row[2].is_empty()) {
+        let rows = database.rows(sql).await?.into_iter().flat_map(<[String; 6]>::try_from);
+        for [keyword, name, definer, group, collation, literals] in
+            rows.filter(|row| !row[2].is_empty())
+        {
             objects.push(Defined {
                 keyword,
                 name,
                 definer: Account::parse(&definer),
                 group,
                 collation,
+                literals,
             });
         }
     }
@@ -74,6 +79,7 @@ pub(super) async fn compare(
     let wanted = |copy: &Defined| {
         original(copy).map_or_else(|| copy.definer.clone(), |own| own.definer.mapped(roles))
     };
+    plan.notes.extend(copies.iter().filter_map(|copy| literals_note(original(copy)?, copy)));
     for group in copies.chunk_by(|first, second| first.group == second.group) {
         let mut pairs = group.iter().filter_map(|copy| Some((original(copy)?, copy)));
         if let Some((own, copy)) = pairs.find(|(own, copy)| own.collation != copy.collation) {
@@ -110,6 +116,16 @@ pub(super) async fn compare(
     Ok(())
 }
 
+/// Names an object whose literals ignore case in only one database.
+fn literals_note(own: &Defined, copy: &Defined) -> Option<String> {
+    (own.literals.ends_with("_ci") != copy.literals.ends_with("_ci")).then(|| {
+        format!(
+            "the literals of {} have the collation {} in the source, and {} in the target",
+            copy.group, own.literals, copy.literals
+        )
+    })
+}
+
 /// Adds to `fix` the statements that create the objects of `group` again.
 async fn recreate(
     target: &mut Database,
@@ -144,5 +160,25 @@ fn recreation(object: &Defined, shown: &[String], definer: &Account) -> Vec<Stri
             ]
         }
         _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exact_literals_that_now_ignore_case_are_named() {
+        let function = |literals: &str| Defined {
+            keyword: "FUNCTION".into(),
+            name: "f".into(),
+            definer: Account::parse("app@%"),
+            group: "function f".into(),
+            collation: String::new(),
+            literals: literals.into(),
+        };
+        let note = |literals| literals_note(&function(literals), &function("utf8mb4_general_ci"));
+        assert!(note("utf8mb4_bin").unwrap().contains("function f"));
+        assert_eq!(note("utf8mb3_general_ci"), None);
     }
 }

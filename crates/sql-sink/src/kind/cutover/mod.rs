@@ -135,7 +135,11 @@ impl CutoverTarget for SqlCutover<'_> {
         let stage = if is_sink_stopped { Stage::Cutover } else { Stage::CaughtUp };
         let omissions = match Schema::of([&self.source, &self.target], configs, &self.narrowing) {
             Some(schema) => schema.finish(self.log.operator, stage).await?,
-            None => Vec::new(),
+            None if self.source.engine == self.target.engine => Vec::new(),
+            None => {
+                self.warn_once("the source's triggers, checks, views and routines were neither copied nor compared");
+                Vec::new()
+            }
         };
         let (mut rejected, mut left_out) = (Vec::new(), Vec::new());
         for Omission { reason, kind, name, .. } in omissions {
