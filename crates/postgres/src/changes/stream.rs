@@ -370,6 +370,9 @@ impl Stream {
             self.incremental
                 .step(&mut StepContext { delivery, changes, store: &self.store, passed, items })
                 .await?;
+            if self.incremental.take_survey_request() {
+                watch.hurry();
+            }
         }
         if self.barrier == Some(Barrier::Reading) && delivery.tracker.jobs.is_idle() {
             self.barrier = Some(Barrier::Passed);

@@ -104,6 +104,8 @@ struct Active {
     previous: Option<QueryPoint>,
     /// The reason that the snapshot job is not making progress, if any.
     obstacle: Option<String>,
+    /// Whether a read has failed in a new way since the last request for a catalog check.
+    wants_survey: bool,
 }
 
 /// Runs the queued incremental snapshot jobs, one at a time.
@@ -151,6 +153,11 @@ impl Incremental {
 
     pub(crate) const fn is_active(&self) -> bool {
         self.active.is_some()
+    }
+
+    /// Returns true once after a failed read. Only a catalog check ends the job of a dropped table.
+    pub(crate) fn take_survey_request(&mut self) -> bool {
+        self.active.as_mut().is_some_and(|active| std::mem::take(&mut active.wants_survey))
     }
 
     /// Returns the WAL position that the stream must reach before the chunk that was just read can
@@ -303,6 +310,7 @@ impl Incremental {
             copied: 0,
             previous: None,
             obstacle: None,
+            wants_survey: false,
         }))
     }
 
@@ -757,6 +765,7 @@ fn fail(
         }
         let obstacle = Some(format!("retrying after: {}", error.what));
         if active.obstacle != obstacle {
+            active.wants_survey = true;
             tracing::warn!(
                 code = error.code,
                 "retrying the snapshot of {}: {}",
