@@ -191,6 +191,15 @@ class Long(LakeTest):
             self.sql(f"ALTER TABLE p {change}")
             self.assert_mirrored()
 
+    def test_a_table_that_is_attached_before_its_rows_are_decoded_leaves_its_own_copy(self):
+        self.sql("""CREATE TABLE p (id int PRIMARY KEY) PARTITION BY LIST (id);
+            CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)""")
+        self.replicate()
+        self.sql("BEGIN; INSERT INTO t VALUES (2); ALTER TABLE p ATTACH PARTITION t FOR VALUES IN (1, 2); COMMIT")
+        self.replicate()
+        wait_until("its own copy is empty", lambda: not self.column("t", "id"), every=1)
+        self.assert_mirrored()
+
     def metadata_file(self, table):
         folder = self.table(table) / "metadata"
         return folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json"

@@ -200,7 +200,8 @@ impl Writer {
         let has_dropped = self.applier.drop_excluded(&applied.marks, has_caught_up)?;
         self.applier.lake.test_stopped(applied.next_offset.unwrap_or(0), has_caught_up)?;
         self.applier.lake.test_missing()?;
-        Ok(has_dropped)
+        let has_emptied = has_caught_up && self.applier.remove_merged_partitions()?;
+        Ok(has_dropped || has_emptied)
     }
 
     /// Returns true if readers should get another version of a table, even without a new record.

@@ -104,7 +104,7 @@ struct Active {
     previous: Option<QueryPoint>,
     /// The reason that the snapshot job is not making progress, if any.
     obstacle: Option<String>,
-    /// Whether a read has failed in a new way since the last request for a catalog check.
+    /// Whether the job needs a catalog check that has not been requested yet.
     wants_survey: bool,
 }
 
@@ -155,7 +155,7 @@ impl Incremental {
         self.active.is_some()
     }
 
-    /// Returns true once after a failed read. Only a catalog check ends the job of a dropped table.
+    /// Returns true once if the table may have been dropped or attached. Only a check ends its job.
     pub(crate) fn take_survey_request(&mut self) -> bool {
         self.active.as_mut().is_some_and(|active| std::mem::take(&mut active.wants_survey))
     }
@@ -392,6 +392,10 @@ impl Incremental {
             return Ok(Step::Due(chunk));
         }
         active.previous = Some(chunk.point.clone());
+        if is_newly_attached(&chunk, &turn.delivery.tracker) {
+            active.wants_survey = true;
+            return Ok(Step::Pausing(Instant::now() + ERROR_PAUSE));
+        }
         active.obstacle =
             obstacle(active, &chunk, turn.changes).or_else(|| outdated(&chunk, turn.delivery));
         if active.obstacle.is_some() {
@@ -618,6 +622,14 @@ fn obstacle(active: &mut Active, chunk: &Chunk, changes: &mut ChangeLog) -> Opti
         _ => changes.fits(chunk.layout.columns.iter().map(|column| column.name.as_str())),
     };
     (!is_current).then(|| "reading again because the table changed during the read".to_owned())
+}
+
+/// Returns true if the chunk's table has become a partition since the last catalog check. Only a
+/// check knows under which name its rows are now published.
+fn is_newly_attached(chunk: &Chunk, tracker: &Tracker) -> bool {
+    let oid = chunk.query.output.oid;
+    chunk.layout.facts.root(oid) != oid
+        && tracker.checked(oid).is_some_and(|state| state.ancestors.is_empty())
 }
 
 /// Returns the reason to read a snapshot chunk again if its table was altered during the read. In

@@ -138,6 +138,29 @@ impl Applier {
             .or_else(|error| self.lake.stop_table(&table, error))
     }
 
+    /// Empties the copies of the partitions that are published under a parent's name. Returns true if
+    /// there were any. Their last own rows can follow the record of their attachment.
+    pub(in crate::sink) fn remove_merged_partitions(&mut self) -> Result<bool> {
+        if self.lake.settings.is_history {
+            return Ok(false);
+        }
+        let mut merged = self.newest_descriptions()?;
+        merged.retain(|_, it| it.columns.is_empty() && !it.identity.parents.is_empty());
+        let mut is_changed = false;
+        for (table, mirror) in &mut self.lake.mirrors {
+            let checkpoint = &mirror.checkpoint;
+            let id = checkpoint.mapping.table_id.as_ref();
+            if checkpoint.has_rows && id.is_some_and(|id| merged.contains_key(id)) {
+                self.layouts.remove(table);
+                self.lake.state.ledger.entry(table).is_removed = true;
+                mirror.truncate()?;
+                mirror.is_changed = true;
+                is_changed = true;
+            }
+        }
+        Ok(is_changed)
+    }
+
     /// Empties the copy of a table that was dropped or renamed, unless another table has its name.
     fn remove(&mut self, change: Change<'_>, ddl: &SchemaChange) -> Result<()> {
         self.layouts.remove(change.table);
