@@ -53,7 +53,7 @@ impl FileNames {
         format!("{}/hw-{}-{}.draft.stats", self.metadata_folder, self.epoch, self.new_id())
     }
 
-    /// Returns a new path for the list of other writers' files that an expiry frees.
+    /// Returns a new path for a list of other writers' files that an expiry will free.
     pub(super) fn expired(&self) -> String {
         format!("{}/hw-{}-{}{EXPIRED_SUFFIX}", self.metadata_folder, self.epoch, self.new_id())
     }

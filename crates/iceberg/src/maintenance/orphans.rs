@@ -25,6 +25,10 @@ pub(crate) struct References {
     /// The paths of the cached files that a listing would not find: those of other writers, and
     /// those in an earlier `write.data.path`.
     unlisted: BTreeSet<String>,
+    /// The name hashes of the unlisted files that a stored list names.
+    recorded: HashSet<u64>,
+    /// The snapshots at the last call of [`Self::record_replaced`].
+    examined: Vec<i64>,
     /// The data and metadata folders for which the cache is valid.
     folders: [String; 2],
     /// Whether the last search left an expired file, because it is outside the table's location.
@@ -32,31 +36,44 @@ pub(crate) struct References {
 }
 
 impl References {
-    /// Lists the [`Self::unlisted`] files that only the `expiring` snapshots have. The list is stored
-    /// before the expiry, because nothing else names them after a crash.
-    pub(crate) fn record_expiring(
+    /// Returns true if the table is known to have [`Self::unlisted`] files.
+    pub(crate) fn has_unlisted(&self, metadata: &TableMetadata, names: &FileNames) -> bool {
+        !self.unlisted.is_empty()
+            || metadata.snapshots.iter().any(|snapshot| names.is_foreign(&snapshot.manifest_list))
+    }
+
+    /// Stores a list of the [`Self::unlisted`] files that have left the current snapshot. Nothing
+    /// else names them after an expiry, and some engines expire snapshots without deleting files.
+    pub(crate) fn record_replaced(
         &mut self,
         storage: &Storage,
         metadata: &TableMetadata,
         names: &FileNames,
-        expiring: &[i64],
     ) -> Result<()> {
-        let mut retained = Vec::new();
+        let snapshots: Vec<_> = metadata.snapshots.iter().map(|it| it.snapshot_id).collect();
+        if snapshots == self.examined {
+            return Ok(());
+        }
+        let mut lists = Vec::new();
         for snapshot in &metadata.snapshots {
             match self.read_list(storage, names, &snapshot.manifest_list) {
-                Ok(list) if !expiring.contains(&snapshot.snapshot_id) => retained.push(list),
+                Ok(list) => lists.push(list),
                 // A damaged snapshot must still expire, and each file is checked before its deletion.
-                Ok(_) | Err(Error::NotFound(_) | Error::Invalid(_)) => {}
+                Err(Error::NotFound(_) | Error::Invalid(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        let reachable = self.reachable_from(retained);
-        let freed: Vec<_> =
-            self.unlisted.iter().filter(|path| !reachable.contains(&name_hash(path))).collect();
-        if !freed.is_empty() {
-            storage.write(&names.expired(), serde_json::to_vec(&freed)?)?;
+        let current = metadata.current_snapshot().map(|it| name_hash(&it.manifest_list));
+        let in_use = self.reachable_from(Vec::from_iter(current));
+        let is_new = |hash| !in_use.contains(&hash) && !self.recorded.contains(&hash);
+        let replaced: Vec<_> =
+            self.unlisted.iter().filter(|path| is_new(name_hash(path))).collect();
+        if !replaced.is_empty() {
+            storage.write(&names.expired(), serde_json::to_vec(&replaced)?)?;
+            self.recorded.extend(replaced.iter().map(|path| name_hash(path)));
         }
-        self.retain(&reachable);
+        self.retain(&self.reachable_from(lists));
+        self.examined = snapshots;
         Ok(())
     }
 
@@ -99,6 +116,7 @@ impl References {
             let mut is_needed = false;
             for path in paths {
                 if reachable.contains(&name_hash(&path)) {
+                    self.recorded.insert(name_hash(&path));
                     is_needed = true;
                 } else if !names.is_foreign(&path) || Location::is_below(&path, &metadata.location)
                 {
@@ -129,6 +147,7 @@ impl References {
 
     fn retain(&mut self, reachable: &HashSet<u64>) {
         self.children.retain(|file, _| reachable.contains(file));
+        self.recorded.retain(|file| reachable.contains(file));
         self.unlisted.retain(|path| reachable.contains(&name_hash(path)));
     }
 

@@ -62,7 +62,7 @@ impl TableWriter {
             self.fence()?;
         }
         let Some(last_commit) = self.maintenance.last_commit else {
-            return Ok(());
+            return self.record_known_files();
         };
         let has_run = std::mem::replace(&mut self.maintenance.has_run_since_commit, true);
         let activity = if has_run && last_commit.elapsed() >= IDLE_AFTER {
@@ -72,7 +72,24 @@ impl TableWriter {
         };
         self.compact(activity).map_err(|error| self.explain(error))?;
         self.expire_snapshots().map_err(|error| self.explain(error))?;
+        self.record_known_files()?;
         self.remove_orphans()
+    }
+
+    /// Prepares for another engine's expiry. Tables that only this sink writes need no I/O for it.
+    fn record_known_files(&mut self) -> Result<()> {
+        if self.maintenance.references.has_unlisted(self.metadata(), &self.contents.names) {
+            self.record_replaced_files()?;
+        }
+        Ok(())
+    }
+
+    fn record_replaced_files(&mut self) -> Result<()> {
+        let Contents { storage, names, options, .. } = &self.contents;
+        if options.erasure_age.is_none() || !self.may_delete() {
+            return Ok(());
+        }
+        self.maintenance.references.record_replaced(storage, &self.table.metadata, names)
     }
 
     /// Frees the space of expired snapshots and of failed commits, and writes only metadata.
@@ -176,13 +193,7 @@ impl TableWriter {
         if updates.is_empty() {
             return Ok(());
         }
-        let Contents { storage, names, options, .. } = &self.contents;
-        if options.erasure_age.is_some()
-            && let Some(Update::RemoveSnapshots(ids)) = updates.last()
-        {
-            let references = &mut self.maintenance.references;
-            references.record_expiring(storage, &self.table.metadata, names, ids)?;
-        }
+        self.record_replaced_files()?;
         match self.catalog.commit(&self.table, &self.metadata().unchanged(), &updates)? {
             Commit::Committed(current) => self.follow(*current),
             Commit::Conflict | Commit::Unknown(_) => self.refresh(),

@@ -191,6 +191,26 @@ fn erasure_removes_the_expired_files_of_other_writers_despite_a_crash() {
 }
 
 #[test]
+fn erasure_removes_the_files_that_another_engine_expires_without_deleting() {
+    let lake = Lake::with_key(&[1]);
+    let options = || TableOptions { erasure_age: Some(Duration::ZERO), ..lake.keeping(100) };
+    lake.write([row(1, "secret")]);
+    lake.compact_outside();
+    let mut writer = lake.open(options()).unwrap();
+    writer.delete(row(1, "")).unwrap();
+    commit(&mut writer);
+    writer.maintain().unwrap();
+    assert_eq!(lake.paths("data").len(), 2);
+
+    lake.edit_metadata(|metadata| {
+        let current = metadata["current-snapshot-id"].clone();
+        metadata["snapshots"].as_array_mut().unwrap().retain(|it| it["snapshot-id"] == current);
+    });
+    lake.open(options()).unwrap().maintain().unwrap();
+    assert_eq!(lake.paths("data"), [""; 0]);
+}
+
+#[test]
 fn erasure_reports_a_file_outside_the_table_until_it_is_deleted() {
     let lake = Lake::with_key(&[1]);
     let shared = format!("{}2", lake.table().metadata.location);
