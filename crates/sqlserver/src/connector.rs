@@ -72,6 +72,10 @@ impl DatabasePlugin for SqlServer {
         request::resolve(&settings.for_operator(), arguments).await
     }
 
+    async fn table_stamps(settings: Settings) -> Result<Option<BTreeMap<String, String>>> {
+        crate::tracking::stamps(&settings.for_operator()).await.map(Some)
+    }
+
     async fn examine(settings: Settings, offset: Option<&SourceOffset>) -> Result<Vec<Finding>> {
         preflight::examine(&settings.for_operator(), offset).await
     }

@@ -10,6 +10,7 @@ from testing.e2e.iceberg.lake_test import shared_server
 from testing.e2e.oracle.tests.pipeline import PipelineTest, read_tables
 from testing.e2e.sqlserver.tests.harness import PASSWORD, READER, SourceTest
 from testing.support import iceberg_readers as readers
+from testing.support.waiting import wait_until
 
 
 def replicate(url, lake, *flags):
@@ -19,6 +20,19 @@ def replicate(url, lake, *flags):
 
 
 class SqlServer(SourceTest):
+    def source_url(self):
+        return f"sqlserver://{READER}:{PASSWORD}@127.0.0.1:{self.address.port}/{self.name}?encrypt=disable"
+
+    def test_a_switch_is_published_whole(self):
+        self.table("t", "id int PRIMARY KEY", "(1)")
+        self.sql("CREATE TABLE archive (id int PRIMARY KEY)")
+        lake = Lake(shared_server().folder / "lakes/switch")
+        replicate(self.source_url(), lake, "--tables=dbo.t")
+        self.sql("ALTER TABLE t SWITCH TO archive; INSERT INTO t VALUES (2)")
+        table = lake.tables("dbo")["t"]
+        wait_until("it is published", lambda: readers.rows(table) == [{"id": 2}], every=1)
+        self.assertEqual(max(len(version["rows"]) for version in readers.versions(table)), 1)
+
     def test_rows_and_changes_arrive(self):
         columns = (
             "id int PRIMARY KEY, note nvarchar(max), ok bit, price money, due date, at datetime2(3), raw binary(2)"
@@ -26,7 +40,7 @@ class SqlServer(SourceTest):
         values = "N'湯', 1, -1.5, '2024-02-29', '2024-02-29 01:02:03.004', 0x00ff"
         self.table("t", columns, f"(1, {values}), (2, {values})")
         lake = Lake(shared_server().folder / "lakes/sqlserver")
-        url = f"sqlserver://{READER}:{PASSWORD}@127.0.0.1:{self.address.port}/{self.name}?encrypt=disable"
+        url = self.source_url()
         self.assertIn("/sqlserver/dbo/", replicate(url, lake))
         self.sql(f"DELETE t WHERE id = 1; UPDATE t SET ok = 0; INSERT INTO t VALUES (3, {values})")
         replicate(url, lake)

@@ -10,7 +10,9 @@ use crate::settings::Settings;
 /// Hashes the versions of the catalog rows behind each table's values: those of its columns, their
 /// types, its partitions and its place in the publication. It locks no table.
 ///
-/// The table's own file is left out, because its TRUNCATE is in the stream, unlike a partition's.
+/// A table's TRUNCATE is in the stream, unlike a partition's, and should not change its stamp. So a
+/// rename shows in the row type, and SET UNLOGGED in the TOAST table if there is one. A table that
+/// a publication lists cannot become unlogged.
 const STAMPS: &str = "
     WITH RECURSIVE tables AS (
         SELECT c.oid, n.nspname::text, c.relname::text
@@ -36,6 +38,17 @@ const STAMPS: &str = "
             JOIN pg_class c ON c.oid = part JOIN pg_inherits i ON inhrelid = part WHERE part <> top
         UNION ALL SELECT prrelid, r.oid::text FROM pg_publication_rel r
             JOIN pg_publication p ON p.oid = prpubid WHERE pubname::text = $1
+        UNION ALL SELECT t.oid, r.xmin::text FROM tables t JOIN pg_type r ON typrelid = t.oid
+        UNION ALL SELECT oid, coalesce(nullif(reltoastrelid, 0), relfilenode)::text
+            FROM tables JOIN pg_class USING (oid)
+            WHERE oid NOT IN (SELECT prrelid FROM pg_publication_rel)
+        UNION ALL SELECT oid, (
+            -- The dependencies name the published schemas, whose catalog older releases lack.
+            SELECT concat(p.xmin, '/', (SELECT sum(objid::bigint) FROM pg_depend
+                WHERE refclassid = p.tableoid AND refobjid = p.oid
+                  AND classid <> 'pg_publication_rel'::regclass))
+            FROM pg_publication p WHERE pubname::text = $1
+        ) FROM tables
     )
     SELECT nspname, relname, concat(t.oid, '/', hash), schemas, names
     FROM tables t

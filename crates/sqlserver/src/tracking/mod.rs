@@ -22,6 +22,7 @@ use crate::source::SqlServer;
 use notices::Notice;
 pub(crate) use notices::{LOST_CHANGES, Notices};
 use state::{Cursor, TableState};
+pub(crate) use switches::stamps;
 
 /// The category of the warnings about the database's tables and capture instances.
 const CATALOG: &str = "catalog";

@@ -4,14 +4,16 @@
 //! `cdc.ddl_history` lists a statement under the table that it alters, which is the table that loses
 //! the rows. A table that receives rows is recognised by its partitions.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::history::Clock;
-use crate::client::{Fields, sql};
+use crate::catalog::user_tables;
+use crate::client::{Connection, Fields, sql};
 use crate::error::Result;
 use crate::preflight::Session;
+use crate::settings::Settings;
 use crate::source::SqlServer;
 
 /// A summary of a table's partitions, used to detect `ALTER TABLE … SWITCH`. It is saved as JSON in
@@ -37,6 +39,20 @@ impl Partitions {
         self.switched > earlier.switched
             || self.checksum != earlier.checksum && self.filled != earlier.filled
     }
+}
+
+/// Returns a stamp of each selected table, by which a sink notices a switch before the next check.
+pub(crate) async fn stamps(settings: &Settings) -> Result<BTreeMap<String, String>> {
+    let mut connection = Connection::open(&settings.login).await?;
+    let all = user_tables(&mut connection).await?;
+    let rows = connection.all(sql::PARTITIONS).await?;
+    let checksums: HashMap<_, _> =
+        rows.iter().filter_map(|row| row.int(0).zip(row.number(1))).collect();
+    let stamps = all.iter().filter_map(|table| {
+        let checksum = checksums.get(&table.object.id)?;
+        settings.selects(&table.name, &all).then(|| (table.name.to_string(), checksum.to_string()))
+    });
+    Ok(stamps.collect())
 }
 
 impl SqlServer {

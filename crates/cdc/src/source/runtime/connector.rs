@@ -22,6 +22,7 @@ use super::task::DatabaseTask;
 use super::{DatabaseSource, State, StoredOffset};
 use crate::baseline;
 use crate::rules::CATALOG_REPORT;
+use crate::schema::STAMPS_REPORT;
 use crate::settings::{signals_topic, state_topic};
 use crate::source::{
     Plan, Result, baseline_report, pending_requests, plan_action, snapshot_report,
@@ -200,6 +201,9 @@ impl<S: DatabaseSource> SourceConnector for DatabaseConnector<S> {
             return Ok(S::rule_catalog(self.settings(config)?)
                 .await?
                 .map(|catalog| json!(catalog)));
+        }
+        if name == STAMPS_REPORT {
+            return Ok(S::table_stamps(self.settings(config)?).await?.map(|stamps| json!(stamps)));
         }
         if name != "snapshot" && name != baseline::REPORT {
             return Ok(None);

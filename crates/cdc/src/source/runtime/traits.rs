@@ -134,6 +134,15 @@ pub trait DatabasePlugin: Sized + 'static {
         Ok(None)
     }
 
+    /// Reads the [stamps](highwater_connector::SinkContext::table_stamps) of the captured tables. The
+    /// default returns `None`, which suits a source whose log shows every migration.
+    ///
+    /// # Errors
+    /// When the database cannot be queried.
+    async fn table_stamps(_settings: Self::Settings) -> Result<Option<BTreeMap<String, String>>> {
+        Ok(None)
+    }
+
     /// Checks the database for `highwater doctor`.
     ///
     /// # Errors
