@@ -52,7 +52,10 @@ impl Service {
 
     /// Returns the warnings about a stream's rules and masks.
     pub(crate) async fn warnings(&self, stream: &Stream) -> Vec<Warning> {
-        stream.checker.warnings(&stream.resource, &self.schemas, &self.config).await
+        stream
+            .checker
+            .warnings(&stream.resource, Some(&stream.creation), &self.schemas, &self.config)
+            .await
     }
 
     /// Acquires the lock for changing streams, and first loads the changes made by other servers.

@@ -54,6 +54,23 @@ class Receivers(ShopTest):
         self.sql("ALTER TABLE orders REPLICA IDENTITY DEFAULT; UPDATE orders SET note = 'a'")
         self.reports("copy", "lacked its old row")
 
+    def test_a_rule_that_is_older_than_its_column_is_reported(self):
+        def create(stream):
+            body = {"source": {"trail": "shop"}, "rules": json.loads(rules)}
+            return str(self.server.rest("POST", f"/services/v2/stream/{stream}", body))
+
+        rules = notes("a").replace("note", "zone")
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
+        self.capture()
+        create("early")
+        self.start("copy", {"http.rules": rules})
+        self.sql("INSERT INTO orders VALUES (2, 'untested')")
+        wait_until("the row passes", lambda: "untested" in self.sent())
+        self.sql("ALTER TABLE orders ADD zone text; DELETE FROM orders")
+        self.reports("copy", "zone was added to public.orders")
+        wait_until("it warns", lambda: "which was added" in str(self.server.rest("GET", "/highwater/v1/streams/early")))
+        self.assertNotIn("which was added", create("late"))
+
     def test_a_copy_without_existing_rows_is_incomplete(self):
         self.capture({"snapshot.mode": "no_data"})
         self.put("copy")

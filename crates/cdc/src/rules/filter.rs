@@ -122,14 +122,16 @@ impl Rules {
             .filter(move |(_, filter)| filter.names(Some(table), Some(aliases)) == Match::Yes)
     }
 
-    /// Returns the columns of a table that a rule tests.
+    /// Returns the columns of a table that a rule tests. Without a description, it may have any.
     pub fn compared_columns<'a>(
         &'a self,
         table: &'a str,
         aliases: &'a Aliases,
     ) -> impl Iterator<Item = &'a str> {
         let names = self.filters_of(table, aliases).flat_map(|(_, filter)| filter.columns());
-        names.filter_map(|name| Some(aliases.column(aliases.current_name(name))?.name.as_str()))
+        names
+            .map(|name| aliases.current_name(name))
+            .filter(|name| aliases.description.is_none() || aliases.column(name).is_some())
     }
 
     /// Returns true if the rules can let snapshot rows of this table through.
@@ -323,6 +325,11 @@ impl Filter {
         self.conditions.keys().chain(&self.changed_columns)
     }
 
+    /// Returns the columns by whose values the filter selects rows.
+    pub(super) fn value_columns(&self) -> impl Iterator<Item = &String> {
+        self.column_values.keys().chain(self.conditions.keys())
+    }
+
     pub(super) fn columns(&self) -> impl Iterator<Item = &String> {
         self.column_values.keys().chain(self.compared_columns())
     }
@@ -457,10 +464,13 @@ impl Filter {
 
     /// Returns true if a column that the table gets later counts as NULL in this record. A filter for
     /// any table may have passed earlier rows, and a delete may concern a row that has passed.
-    fn assumes_null(&self, change: &ChangeEvent<'_>) -> bool {
-        let is_named = !self.object_names.is_empty()
-            && self.object_names.iter().all(|name| !name.contains('*'));
-        change.operation == Operation::SnapshotRow || is_named && change.envelope.after.is_some()
+    pub(super) fn assumes_null(&self, change: &ChangeEvent<'_>) -> bool {
+        change.operation == Operation::SnapshotRow
+            || self.has_exact_names() && change.envelope.after.is_some()
+    }
+
+    pub(super) fn has_exact_names(&self) -> bool {
+        !self.object_names.is_empty() && self.object_names.iter().all(|name| !name.contains('*'))
     }
 
     fn has_values(

@@ -11,6 +11,7 @@ mod condition;
 pub mod fields;
 mod filter;
 mod followed;
+mod late_columns;
 mod lineage;
 mod masks;
 mod pattern;

@@ -183,7 +183,8 @@ pub(super) fn present(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
 impl Rules {
     fn tested<'a>(&'a self, tables: &'a [DescribedTable]) -> Vec<Tested<'a>> {
         let mut present = present(tables);
-        present.retain(|table| self.may_deliver(table));
+        // A partition that is published under its root's name is described without columns.
+        present.retain(|table| !table.description.columns.is_empty() && self.may_deliver(table));
         let mut tested = Vec::new();
         for (number, filter) in self.filters() {
             for name in BTreeSet::from_iter(filter.columns()) {

@@ -56,6 +56,8 @@ pub(crate) struct Encoder {
     after_ddl: BTreeSet<TopicPartition>,
     /// For each table whose latest update or delete a rule could not decide, the warning.
     undecided: BTreeMap<String, String>,
+    /// The ids of the tables whose rows have passed a rule for lack of its column.
+    untested: BTreeSet<Option<String>>,
     /// Whether the worker has called `reads_raw`, which it does only if the connector has no
     /// transforms.
     ///
@@ -95,6 +97,7 @@ impl Encoder {
             selection: Selection::default(),
             after_ddl: BTreeSet::new(),
             undecided: BTreeMap::new(),
+            untested: BTreeSet::new(),
             gets_raw: AtomicBool::new(false),
         })
     }
@@ -140,6 +143,7 @@ impl Encoder {
         };
         let aliases = aliases.as_deref();
         self.note_undecided(&change, aliases);
+        self.note_late_column(&change, aliases);
         self.note_cascades(original, &change, aliases);
         let messages = match self.select(original, &change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
@@ -211,6 +215,28 @@ impl Encoder {
     pub(crate) fn note_lost_records(&mut self, topic: &str) {
         let warning = format!("retention deleted changes from topic {topic} before they were sent");
         self.note_missed(warning);
+    }
+
+    /// Reports a copy that may have received rows before their table got a tested column.
+    fn note_late_column(&mut self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) {
+        let rules = &self.settings.rules;
+        let Some(aliases) = aliases.filter(|_| self.settings.mode == Some(Mode::Copy)) else {
+            return;
+        };
+        let Some(description) = &aliases.description else { return };
+        let id = &description.identity.id;
+        if change.envelope.after.is_some() && rules.lacks_column(change, aliases) {
+            self.untested.insert(id.clone());
+        } else if (self.drift.is_resumed || self.untested.contains(id))
+            && let Some(column) = rules.added_by(change, aliases)
+            && rules.selects_table(&description.table, Some(aliases))
+        {
+            self.drift.warn(format!(
+                "the tested column {column} was added to {}, so the receiver may keep earlier rows \
+                 that the rules exclude",
+                description.table
+            ));
+        }
     }
 
     fn note_cascades(

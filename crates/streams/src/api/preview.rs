@@ -96,7 +96,7 @@ async fn answer(
     if turn.topic != source.topic {
         (turn.topic, turn.checker) = (source.topic, Checker::default());
     }
-    let warnings = turn.checker.warnings(resource, &service.schemas, &service.config).await;
+    let warnings = turn.checker.warnings(resource, None, &service.schemas, &service.config).await;
     let warnings = warnings
         .into_iter()
         .map(|it| build!(PreviewWarning { code: it.code.into(), what: it.what, sql: it.sql }));

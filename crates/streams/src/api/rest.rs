@@ -246,13 +246,21 @@ async fn remove(
 /// Writes a stream's configuration to the state topic, then makes the stream available to clients.
 async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<Stream>, ApiError> {
     let earlier = service.registry.get(name).ok();
-    let creation = match earlier.filter(|earlier| earlier.resource.source() == resource.source()) {
-        Some(earlier) => earlier.creation,
+    let earlier = earlier.filter(|earlier| earlier.resource.source() == resource.source());
+    let mut creation = match &earlier {
+        Some(earlier) => earlier.creation.clone(),
         None => Creation {
             skips_hidden_history: has_hidden_history(service, &resource).await,
             fingerprints_snapshots: true,
+            ..Creation::default()
         },
     };
+    if resource.rules.filters_values()
+        && earlier.is_none_or(|it| it.resource.rules != resource.rules)
+    {
+        let tables = service.schemas.tables_of(&resource.source()).await.ok().flatten();
+        creation.added_columns = resource.rules.added_columns(&tables.unwrap_or_default());
+    }
     let (stream, topic) = (Stream::new(name, resource, creation), &service.config.state_topic);
     store::store(service.log.as_ref(), topic, &stream).await.map_err(not_stored)?;
     service.registry.put(stream.clone());

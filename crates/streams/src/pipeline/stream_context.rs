@@ -130,7 +130,7 @@ impl StreamContext {
     pub(super) fn ungranted_test(&self, change: &ChangeEvent<'_>) -> Option<String> {
         let sight = self.redaction.sight.as_ref()?;
         let (table, _) = change.table_key().filter(|(table, _)| !sight.has_table(table))?;
-        let aliases = self.aliases_of(change)?;
+        let aliases = self.aliases_of(change).unwrap_or_default();
         let mut columns = self.rules.compared_columns(table, &aliases);
         columns.find(|column| !sight.has_column(table, column)).map(str::to_owned)
     }

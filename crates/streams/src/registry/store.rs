@@ -1,7 +1,7 @@
 //! Stores stream resources in a compacted topic. The key is the stream's name and the value is its
 //! configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::rules::fields::Problem;
@@ -27,7 +27,7 @@ struct Stored {
 }
 
 /// The properties that a stream gets when it is created, and keeps while it reads the same topic.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Creation {
     /// Whether the source already hid a part of the trail. The stream then never starts a consumer
@@ -38,6 +38,9 @@ pub(crate) struct Creation {
     /// stream must keep the tokens that it has issued (rule S1).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fingerprints_snapshots: bool,
+    /// The tested columns that had already been added to their tables. New rules replace this set.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) added_columns: BTreeSet<String>,
 }
 
 /// A stored stream that this release cannot read. Requests for it are rejected; other streams are
@@ -172,7 +175,7 @@ pub(crate) fn parse_stream(name: &str, record: &ReadRecord) -> Result<Arc<Stream
 /// Stores a stream, and returns once it is durable.
 pub(crate) async fn store(log: &dyn Log, topic: &str, stream: &Stream) -> Result<(), KafkaError> {
     let Stream { name, resource, creation, .. } = stream;
-    let stored = Stored { v: VERSION, stream: resource.to_json(), creation: *creation };
+    let stored = Stored { v: VERSION, stream: resource.to_json(), creation: creation.clone() };
     // A JSON value always serialises.
     log.put(topic, name, Some(serde_json::to_vec(&stored).unwrap_or_default())).await
 }

@@ -7,6 +7,7 @@ use highwater_cdc::rules::{OldValues, Review, SourceCatalog, Warning};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::store::Creation;
 use crate::config::StreamsConfig;
 use crate::resource::Resource;
 use crate::source::schema_cache::SchemaCache;
@@ -61,11 +62,17 @@ impl Checker {
     pub(crate) async fn warnings(
         &self,
         resource: &Resource,
+        creation: Option<&Creation>,
         schemas: &SchemaCache,
         config: &StreamsConfig,
     ) -> Vec<Warning> {
         let started = Some(Instant::now());
-        let found = self.review(resource, schemas, config).await.warnings;
+        let mut found = self.review(resource, schemas, config).await.warnings;
+        if let Some(creation) = creation.filter(|_| resource.rules.filters_values())
+            && let Ok(Some(tables)) = schemas.tables_of(&resource.source()).await
+        {
+            found.extend(resource.rules.late_columns(&tables, &creation.added_columns));
+        }
         let warnings = found.iter().map(|warning| warning.what.clone()).collect();
         *self.latest.lock() = LatestCheck { started, warnings };
         found

@@ -89,7 +89,12 @@ impl Herder {
 
     /// Checks a sink's rules and masks. Other checks report a log that is unavailable.
     pub(crate) async fn review_rules(&self, plan: &Plan) -> Review {
-        timeout(TIMEOUT, Box::pin(self.check_rules(plan))).await.ok().flatten().unwrap_or_default()
+        let Ok(review) = timeout(TIMEOUT, Box::pin(self.check_rules(plan))).await else {
+            let mut review = Review::default();
+            review.warnings.push(Warning::unanswered());
+            return review;
+        };
+        review.unwrap_or_default()
     }
 
     async fn check_rules(&self, plan: &Plan) -> Option<Review> {

@@ -61,8 +61,8 @@ impl RunningSink {
                 WebhookMode::Copy => "receiver_differs",
             };
             let what = format!(
-                "the source of topic {} was moved to another position, so the receiver may have \
-                 missed changes, or may get some again",
+                "the source of topic {} was moved to another position, or is not its only writer, \
+                 so the receiver may have missed changes, or may get some again",
                 from.topic
             );
             self.shortfall.add((fact, what));
