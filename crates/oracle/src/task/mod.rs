@@ -29,6 +29,9 @@ use crate::{Code, OracleError, Session};
 use action_query::ActionQuery;
 use thread::EngineThread;
 
+const UNJOURNALED: &str = "long transactions are not journaled, because transforms hide values; \
+    retain the redo of the longest transaction, or hide the values with cdc.columns.exclude";
+
 /// Maximum duration of one poll. The task contract allows 200 ms.
 const POLL: Duration = Duration::from_millis(150);
 
@@ -156,10 +159,7 @@ impl SourceTask for OracleTask {
             let journal = &mut Arc::make_mut(&mut self.settings).journal;
             journal.threshold = Duration::MAX;
             journal.threshold_changes = u64::MAX;
-            tracing::warn!(
-                "long transactions are not journaled, because transforms hide values; retain the \
-                 redo of the longest transaction"
-            );
+            tracing::warn!("{UNJOURNALED}");
         }
         self.store = Some(Arc::clone(&store));
         if let Some(offset) = self.offset_for_takeover(&start).await? {
@@ -288,7 +288,9 @@ impl SourceTask for OracleTask {
         let mut stale = progress.stale_tables;
         stale.retain(|stale| !progress.waiting_tables.contains(&stale.table));
         let of_query = self.action_query.as_ref().and_then(ActionQuery::warning);
-        let warnings = progress.warnings.into_iter().chain(of_query);
+        let is_unjournaled = self.store.as_ref().is_some_and(|it| it.transforms_hide_values());
+        let of_journal = is_unjournaled.then(|| UNJOURNALED.to_owned());
+        let warnings = progress.warnings.into_iter().chain(of_query).chain(of_journal);
         Status::new("", facts).with_warnings(stale, warnings).facts
     }
 }
