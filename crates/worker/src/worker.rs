@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use crate::config::{WorkerConfig, ownership};
 use crate::doctor::{connectors, kafka};
 use crate::herder::sink_inputs::{EffectiveSettings, SinkInputs, TrailPosition};
-use crate::herder::{Herder, Reconciler, Refusal};
+use crate::herder::{Herder, Reconciler, Refusal, answer_barriers};
 use crate::plugins::{Plugin, Plugins};
 use crate::rest;
 use crate::status::Blocked;
@@ -71,6 +71,7 @@ impl Worker {
                 true => WorkerError::GroupTaken { group, source },
                 false => WorkerError::Log { bootstrap: address, source },
             })?;
+            herder.until_shutdown(answer_barriers(Arc::downgrade(&herder)));
         }
         herder.until_shutdown(freshness::follow(Arc::downgrade(&herder)));
         let reconciler = Arc::new(Mutex::new(Reconciler::start(&herder)));

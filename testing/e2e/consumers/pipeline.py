@@ -16,7 +16,7 @@ class Pipeline:
 
     sql: Callable[[str], list[str]]
 
-    def __init__(self, cleanup: ExitStack, source: str, log: str) -> None:
+    def __init__(self, cleanup: ExitStack, source: str, log: str, config: str = "") -> None:
         self.is_postgres = source == "postgres"
         self.schema = "public" if self.is_postgres else "shop"
         self._cleanup = cleanup
@@ -31,6 +31,7 @@ class Pipeline:
         self.servers = [Server(build(), tempfile.mkdtemp(dir=self._folder), home) for _ in range(count)]
         for server in self.servers:
             cleanup.callback(server.kill)
+            server.configure(config)
             server.start()
 
     def capture(self) -> None:

@@ -30,6 +30,10 @@ class Partitions(LakeTest):
 class Polars(Partitions):
     reader = "polars"
 
+    def column(self, table, column, where=""):
+        # Polars does not compare dates with untyped literals.
+        return super().column(table, column, where.replace("day >=", "day >= DATE").replace("at <", "at < TIMESTAMP"))
+
 
 class Long(LakeTest):
     def test_the_design_survives_migrations_and_a_rename(self):

@@ -136,6 +136,26 @@ class Long(LakeTest):
         self.assertEqual(self.column("t", "n"), [0.25, 1, 999, 4000.5])
         self.verify()
 
+    def test_writes_outside_the_publication_are_published_whole(self):
+        self.sql("""CREATE PUBLICATION whole FOR ALL TABLES; CREATE TABLE a (id int PRIMARY KEY, v int);
+            INSERT INTO a VALUES (1, 0); CREATE TABLE b (id int PRIMARY KEY, v text); INSERT INTO b VALUES (1, 0)""")
+        self.replicate("--set=slot.watch.interval.ms=3600000", "--set=publication.name=whole")
+        rounds = [
+            ("a", "ALTER TABLE a SET UNLOGGED", "ALTER TABLE a SET LOGGED"),
+            ("b", "ALTER TABLE b SET UNLOGGED", "ALTER TABLE b SET LOGGED"),
+            (
+                "a",
+                "ALTER PUBLICATION whole SET (publish = 'insert')",
+                "ALTER PUBLICATION whole SET (publish = 'insert, update, delete, truncate')",
+            ),
+        ]
+        for key, (name, leave, come_back) in enumerate(rounds, 2):
+            self.sql(f"BEGIN; {leave}; UPDATE {name} SET v = {key}; {come_back}; COMMIT")
+            self.sql(f"INSERT INTO {name} VALUES ({key}, {key})")
+            wait_until("it is published", lambda key=key, name=name: key in self.column(name, "id"), every=1)
+            for version in readers.versions(self.table(name)):
+                self.assertLessEqual(len({row["v"] for row in version["rows"]}), 1, leave)
+
     def test_a_rollback_is_reported_and_repaired(self):
         self.sql("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
         self.replicate()
@@ -196,8 +216,6 @@ class Long(LakeTest):
             CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)""")
         self.replicate()
         self.sql("BEGIN; INSERT INTO t VALUES (2); ALTER TABLE p ATTACH PARTITION t FOR VALUES IN (1, 2); COMMIT")
-        self.replicate()
-        wait_until("its own copy is empty", lambda: not self.column("t", "id"), every=1)
         self.assert_mirrored()
 
     def metadata_file(self, table):

@@ -45,6 +45,8 @@ pub(super) struct Applier {
     inquiry: Inquiry,
     /// The rows of the tables whose names others have taken in the current migration, by table id.
     displaced: BTreeMap<String, FormerCopy>,
+    /// The root of each table whose last schema change attached it, by the table's id.
+    attached: BTreeMap<String, String>,
     reporter: Reporter,
 }
 
@@ -80,6 +82,7 @@ impl Applier {
             waiting: None,
             inquiry: Inquiry::default(),
             displaced: BTreeMap::new(),
+            attached: BTreeMap::new(),
             reporter,
         }
     }
@@ -88,6 +91,7 @@ impl Applier {
         self.descriptions = Descriptions::default();
         self.layouts.clear();
         self.displaced.clear();
+        self.attached.clear();
     }
 
     pub(super) fn apply(&mut self, record: &LogRecord, event: &ChangeEvent<'_>) -> Result<()> {

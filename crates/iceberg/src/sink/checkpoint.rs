@@ -114,6 +114,9 @@ pub(super) struct Checkpoint {
     /// Whether the doubt comes from a new stamp, which can be newer than any snapshot read so far.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) needs_barrier: bool,
+    /// Whether no barrier had covered the table's first stamp yet, so the next task requests one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unchecked: bool,
     /// The source's time at the start of the last snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) read_time_us: Option<i64>,

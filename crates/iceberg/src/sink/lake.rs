@@ -31,6 +31,8 @@ pub(super) struct Lake {
     pub(super) counts: Counts,
     /// The tables that this task no longer writes.
     pub(super) stopped: BTreeMap<String, Stop>,
+    /// Whether the last request for stamps found no source to answer it.
+    pub(super) lacks_source: bool,
     catalog: Arc<dyn Catalog>,
     /// The index of the next table to check.
     next_check: usize,
@@ -46,6 +48,7 @@ impl Lake {
             mirrors: BTreeMap::new(),
             counts: Counts::default(),
             stopped: BTreeMap::new(),
+            lacks_source: false,
             catalog,
             next_check: 0,
         })

@@ -47,10 +47,10 @@ pub(super) struct Mirror {
     pub(super) is_departed: bool,
     /// Whether the table has no stamp, and this task has not asked for one.
     pub(super) needs_stamp: bool,
-    /// The offset at a new table's first stamp, until a barrier has covered the migrations before it.
+    /// The offset at the table's first stamp or at a failed one, until a barrier has covered it.
     pub(super) first_stamped: Option<i64>,
-    /// Whether this task has written a change, as opposed to a snapshot's row.
-    pub(super) has_streamed: bool,
+    /// Whether the table may have unchecked changes, as opposed to a snapshot's rows.
+    has_streamed: bool,
     /// The source table's version that the schema matches.
     layout: Option<Arc<Layout>>,
     settings: Arc<Settings>,
@@ -65,13 +65,14 @@ impl Mirror {
     ) -> Self {
         checkpoint.mapping.last_field =
             checkpoint.mapping.last_field.max(writer.metadata().last_column_id);
+        let is_marked = writer.metadata().properties.get(COMPLETE).is_some_and(|it| it == "false");
         Self {
             is_migrating: writer.has_draft(),
             may_be_refilled: true,
             is_disposable: false,
             is_departed: false,
-            first_stamped: None,
-            has_streamed: false,
+            first_stamped: checkpoint.is_unchecked.then_some(-1),
+            has_streamed: is_marked && !checkpoint.is_copying,
             needs_stamp: checkpoint.stamp.is_none(),
             writer,
             checkpoint,
@@ -103,6 +104,11 @@ impl Mirror {
             self.checkpoint.doubt = self.checkpoint.doubt.max(Some(offset));
             self.is_migrating = true;
         }
+    }
+
+    /// Returns the offset up to which changes may follow a migration that no stamp could show.
+    pub(super) fn unchecked(&self) -> Option<i64> {
+        self.first_stamped.filter(|_| self.has_streamed)
     }
 
     pub(super) fn plan(&self, layout: &Layout) -> Plan {
@@ -377,7 +383,7 @@ impl Mirror {
             is_unsettled: doubt.is_some()
                 || is_ahead
                 || !entry.is_removed && (is_read || awaits_read),
-            has_defect: entry.defect().is_some() || self.is_departed,
+            has_defect: entry.defect().is_some() || self.is_departed || self.unchecked().is_some(),
         }
     }
 
@@ -420,6 +426,7 @@ impl Mirror {
         if !self.is_migrating {
             checkpoint.mapping.retired.clear();
         }
+        checkpoint.is_unchecked = self.first_stamped.is_some();
         let mut properties = checkpoint.properties()?;
         properties
             .extend(standing.publication().properties(source_time_us.max(checkpoint.read_time_us)));

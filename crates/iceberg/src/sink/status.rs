@@ -46,6 +46,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     status.add_defects(lake, &departed);
     status.add_hidden(lake, &departed);
     status.warnings.extend(idle_settings(lake).take(MAX_LISTED));
+    status.facts.extend(missing_source(lake).map(|text| ("migrations_unchecked", text)));
     status.warnings.extend(erasure_warning(lake));
     status.warnings.extend(snapshot_warning(lake));
     status.facts.extend(numbers_as_strings(lake).map(|text| ("numbers_as_strings", text)));
@@ -146,6 +147,9 @@ impl<'a> Status<'a> {
             }
         }
         self.facts.push(("tables_held", hidden.join(", ")));
+        let unchecked = lake.mirrors.iter().filter(|(_, it)| it.unchecked().is_some());
+        let unchecked: Vec<_> = unchecked.map(|(name, _)| name.as_str()).collect();
+        self.facts.push(("tables_unchecked", unchecked.join(", ")));
         if let [name, others @ ..] = &overdue[..] {
             self.warnings.push(format!(
                 "readers get an earlier version of table {name}{} until the source has checked or read it; \
@@ -186,6 +190,16 @@ fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
         .chain(decimals)
         .chain(tables)
         .filter(|_| !lake.mirrors.is_empty() && lake.stopped.is_empty())
+}
+
+fn missing_source(lake: &Lake) -> Option<String> {
+    let trail = lake.state.ledger.topic.as_ref()?;
+    lake.lacks_source.then(|| {
+        format!(
+            "no source of this cluster checks trail {trail} for migrations, so readers can see part \
+             of one; run its source here, with one database per connector"
+        )
+    })
 }
 
 /// Warns of a retention under which every commit transfers megabytes of metadata.

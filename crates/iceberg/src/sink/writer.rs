@@ -168,6 +168,7 @@ impl Writer {
         if !self.is_partial {
             self.applier.lake.release(&departed, applied.next_offset.unwrap_or(0) - 1);
         }
+        self.applier.remove_late_rows()?;
         self.applier.compare_stamps(applied.next_offset.unwrap_or(0));
         // A barrier that is already pending may precede the last change.
         for _ in 0..2 {
@@ -197,11 +198,10 @@ impl Writer {
     pub(super) fn check(&mut self, applied: &Applied, has_caught_up: bool) -> Result<bool> {
         self.reporter.maintaining();
         self.applier.lake.check(applied.next_offset.unwrap_or(0))?;
-        let has_dropped = self.applier.drop_excluded(&applied.marks, has_caught_up)?;
+        let is_changed = self.applier.follow_descriptions(&applied.marks, has_caught_up)?;
         self.applier.lake.test_stopped(applied.next_offset.unwrap_or(0), has_caught_up)?;
         self.applier.lake.test_missing()?;
-        let has_emptied = has_caught_up && self.applier.remove_merged_partitions()?;
-        Ok(has_dropped || has_emptied)
+        Ok(is_changed)
     }
 
     /// Returns true if readers should get another version of a table, even without a new record.

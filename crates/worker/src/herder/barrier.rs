@@ -2,6 +2,7 @@
 //! change that its database committed before the request.
 
 mod for_sinks;
+mod remote;
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use highwater_connector::{ConnectorError, ErrorKind, Routing, StaleTable};
 use highwater_kafka::OffsetSpec;
 use tokio::time::{Instant, sleep, timeout};
 
+pub(crate) use self::remote::answer_barriers;
 use super::{Herder, Refusal};
 use crate::status::{BarrierEnd, NOT_RUNNING, State, Status, Ticket};
 use crate::storage::TargetState;

@@ -29,7 +29,7 @@ mod state_listener;
 mod transform_check;
 mod validation;
 
-pub(crate) use barrier::{BarrierState, TrailEnd};
+pub(crate) use barrier::{BarrierState, TrailEnd, answer_barriers};
 pub(crate) use connector_changes::Put;
 pub(crate) use dead_letters::{LetterOutcome, Resolution};
 pub(crate) use error::{Refusal, ResourceKind};

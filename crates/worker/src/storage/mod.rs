@@ -5,6 +5,7 @@
 
 mod active_topics;
 mod audits;
+mod barrier_requests;
 pub(crate) mod clients;
 pub(crate) mod config_records;
 mod config_store;
@@ -27,6 +28,7 @@ mod trail_selection;
 
 pub(crate) use active_topics::{ActiveTopics, UsedTopics};
 pub(crate) use audits::Audits;
+pub(crate) use barrier_requests::{BarrierReply, BarrierRequest};
 pub(crate) use clients::{Cluster, TRANSACTION_TIMED_OUT, log_error};
 pub(crate) use config_records::{LOGGER, Mark, Restart, put_fencing};
 pub(crate) use config_store::{ConfigState, Effect};

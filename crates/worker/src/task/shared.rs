@@ -35,7 +35,7 @@ pub(crate) type StopSignal = watch::Receiver<Option<Instant>>;
 /// A function that returns true if a data stream may read a topic.
 pub(crate) type StreamCheck = dyn Fn(&str) -> bool + Send + Sync;
 
-/// The herder's knowledge of a trail's readers.
+/// The herder's knowledge of the others that use a source's topics.
 #[async_trait]
 pub(crate) trait ReaderFacts {
     /// Returns true if every known reader of the trail applies the default of a new column.
@@ -53,9 +53,13 @@ pub(crate) trait ReaderFacts {
 #[async_trait]
 pub(crate) trait SourceRequests {
     /// Waits for a barrier. Returns `None` if no source writes the trail.
-    async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError>;
+    async fn source_barrier(
+        &self,
+        sink: &str,
+        topic: &str,
+    ) -> Result<Option<SourceBarrier>, ConnectorError>;
 
-    /// Reads the stamps of the source's tables. Returns `None` if it has none.
+    /// Reads the stamps of the source's tables. They are empty if it needs none.
     async fn table_stamps(
         &self,
         topic: &str,

@@ -7,6 +7,7 @@ use highwater_cdc::apply::ROW_ID;
 use highwater_cdc::schema::{RemovalReason, SchemaAction, SchemaChange};
 use highwater_connector::{Dialect, TableDescription};
 
+use super::excluded::Newest;
 use super::{Applier, Change, Defect, Layout, Mirror, Result, bad_record};
 
 const DESCRIPTION_ATTEMPTS: u32 = 20;
@@ -41,8 +42,13 @@ impl Applier {
         }
         self.layouts.remove(change.table);
         self.note_departed_rows(change, &ddl)?;
-        if ddl.columns.is_empty() && ddl.actions.contains(&SchemaAction::PartitionAttached) {
-            return self.remove_attached(change, &ddl);
+        self.attached.retain(|id, _| ddl.table_id.as_ref() != Some(id));
+        if ddl.actions.contains(&SchemaAction::PartitionAttached) {
+            let root = ddl.parents.last().map(|root| root.table.clone());
+            self.attached.extend(ddl.table_id.clone().zip(root));
+            if ddl.columns.is_empty() {
+                return self.remove_attached(change, &ddl);
+            }
         }
         let mut entries = self.lake.state.ledger.tables.values();
         if ddl.columns.is_empty()
@@ -138,19 +144,32 @@ impl Applier {
             .or_else(|error| self.lake.stop_table(&table, error))
     }
 
-    /// Empties the copies of the partitions that are published under a parent's name. Returns true if
-    /// there were any. Their last own rows can follow the record of their attachment.
-    pub(in crate::sink) fn remove_merged_partitions(&mut self) -> Result<bool> {
-        if self.lake.settings.is_history {
-            return Ok(false);
+    /// Removes the rows that arrived under a partition's own name after the record of its attachment.
+    pub(in crate::sink) fn remove_late_rows(&mut self) -> Result<()> {
+        let has_late_rows = self.lake.mirrors.values().any(|Mirror { checkpoint, .. }| {
+            let root = checkpoint.mapping.table_id.as_ref().and_then(|id| self.attached.get(id));
+            // A root whose partitions keep their own names has no rows.
+            let root = root.and_then(|root| self.lake.mirrors.get(root));
+            checkpoint.has_rows && root.is_some_and(|root| root.checkpoint.has_rows)
+        });
+        if has_late_rows && !self.lake.settings.is_history {
+            let mut newest = self.newest_descriptions()?;
+            newest.retain(|id, _| self.attached.contains_key(id));
+            self.remove_merged_partitions(&newest)?;
         }
-        let mut merged = self.newest_descriptions()?;
-        merged.retain(|_, it| it.columns.is_empty() && !it.identity.parents.is_empty());
+        Ok(())
+    }
+
+    /// Empties the copies of the partitions that are published under a parent's name. Returns true if
+    /// there were any.
+    pub(super) fn remove_merged_partitions(&mut self, newest: &Newest) -> Result<bool> {
+        let is_merged =
+            |it: &TableDescription| it.columns.is_empty() && !it.identity.parents.is_empty();
         let mut is_changed = false;
         for (table, mirror) in &mut self.lake.mirrors {
             let checkpoint = &mirror.checkpoint;
             let id = checkpoint.mapping.table_id.as_ref();
-            if checkpoint.has_rows && id.is_some_and(|id| merged.contains_key(id)) {
+            if checkpoint.has_rows && id.and_then(|id| newest.get(id)).is_some_and(is_merged) {
                 self.layouts.remove(table);
                 self.lake.state.ledger.entry(table).is_removed = true;
                 mirror.truncate()?;

@@ -8,9 +8,11 @@ use highwater_connector::{TableDescription, schema_topic};
 use super::{Applier, Result};
 use crate::sink::evolve::excluded;
 
+/// The newest description of each table, by the table's id.
+pub(super) type Newest = HashMap<String, TableDescription>;
+
 impl Applier {
-    /// Reads the newest description of each table, by the table's id.
-    pub(super) fn newest_descriptions(&self) -> Result<HashMap<String, TableDescription>> {
+    pub(super) fn newest_descriptions(&self) -> Result<Newest> {
         let Some(trail) = &self.lake.state.ledger.topic else { return Ok(HashMap::new()) };
         let mut all =
             self.runtime.block_on(self.context.table_descriptions(&schema_topic(trail)))?;
@@ -18,9 +20,8 @@ impl Applier {
         Ok(all.into_iter().filter_map(|table| Some((table.identity.id.clone()?, table))).collect())
     }
 
-    /// Returns true if a table has changed. Unread records can still have the column, so a
-    /// description applies only if the trail is quiet or `marks` have passed it.
-    pub(in crate::sink) fn drop_excluded(
+    /// Applies the descriptions whose changes have no record. Returns true if a table has changed.
+    pub(in crate::sink) fn follow_descriptions(
         &mut self,
         marks: &DedupState,
         is_quiet: bool,
@@ -28,7 +29,19 @@ impl Applier {
         if self.lake.settings.is_history {
             return Ok(false);
         }
-        let mut reached = self.newest_descriptions()?;
+        let newest = self.newest_descriptions()?;
+        let has_emptied = is_quiet && self.remove_merged_partitions(&newest)?;
+        Ok(self.drop_excluded(newest, marks, is_quiet)? || has_emptied)
+    }
+
+    /// Returns true if a table has changed. Unread records can still have the column, so a
+    /// description applies only if the trail is quiet or `marks` have passed it.
+    fn drop_excluded(
+        &mut self,
+        mut reached: Newest,
+        marks: &DedupState,
+        is_quiet: bool,
+    ) -> Result<bool> {
         reached.retain(|_, it| {
             excluded(it).next().is_some()
                 && (is_quiet || marks.lanes.values().any(|mark| mark.position > it.from_position))

@@ -72,22 +72,31 @@ impl Applier {
         let answer = self.runtime.block_on(read).map_err(|elapsed| elapsed.to_string());
         let answer = answer.and_then(|stamps| stamps.map_err(|error| error.what));
         let has_failed = answer.is_err();
+        self.lake.lacks_source = answer == Ok(None);
+        let answer = answer.map(|stamps| stamps.filter(|stamps| !stamps.is_empty()));
         let stamps = answer.unwrap_or_else(|error| {
             tracing::warn!(%error, "the source's catalog could not be checked for migrations");
             self.lake.settings.isolates_tables.then(BTreeMap::new)
         });
         for (source, mirror) in self.lake.mirrors.iter_mut().filter(|(_, it)| is_due(it)) {
             mirror.needs_stamp = false;
-            let Some(stamps) = &stamps else { continue };
+            let Some(stamps) = &stamps else {
+                if has_failed && mirror.is_changed {
+                    mirror.first_stamped = Some(next_offset - 1);
+                }
+                continue;
+            };
             let stamp = stamps.get(source).cloned().unwrap_or_default();
             let old = mirror.checkpoint.stamp.replace(stamp.clone());
-            if old.is_none() && mirror.checkpoint.is_copying && self.lake.settings.isolates_tables {
+            if old.is_none() {
                 mirror.first_stamped = Some(next_offset - 1);
             }
             let altered = old
                 .is_some_and(|old| old != stamp || has_failed && mirror.is_changed)
                 .then_some(next_offset - 1);
-            if let Some(offset) = altered.or(mirror.first_stamped.filter(|_| mirror.has_streamed)) {
+            // Other sinks publish such changes at once, as released, but mark them as incomplete.
+            let unchecked = mirror.unchecked().filter(|_| self.lake.settings.isolates_tables);
+            if let Some(offset) = altered.or(unchecked) {
                 mirror.doubt(offset);
                 mirror.checkpoint.needs_barrier = true;
                 // A pending barrier may precede the migration.
@@ -139,13 +148,14 @@ impl Applier {
             // Only an operator ends the hold of a stale table, so it amounts to stopping that table.
             mirror.may_be_refilled =
                 barrier.replaces_rows && (!is_stale || self.lake.settings.isolates_tables);
+            let unchecked = mirror.unchecked().filter(|offset| *offset < pending.covers);
             mirror.first_stamped.take_if(|offset| *offset < pending.covers);
             let checkpoint = &mut mirror.checkpoint;
-            if let Some(offset) = checkpoint.doubt.take_if(|offset| *offset < pending.covers) {
-                checkpoint.needs_barrier = false;
-                if is_stale && !checkpoint.is_history {
-                    self.lake.state.ledger.entry(source).note(Defect::Unfilled, offset);
-                }
+            let doubt = checkpoint.doubt.take_if(|offset| *offset < pending.covers);
+            checkpoint.needs_barrier &= doubt.is_none();
+            if let Some(offset) = doubt.or(unchecked).filter(|_| is_stale && !checkpoint.is_history)
+            {
+                self.lake.state.ledger.entry(source).note(Defect::Unfilled, offset);
             }
         }
         self.inquiry.pending = None;

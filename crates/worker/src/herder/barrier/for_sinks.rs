@@ -9,15 +9,13 @@ use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::STAMPS_REPORT;
 use highwater_connector::{ConnectorError, ErrorKind, SourceBarrier};
 use highwater_kafka::OffsetSpec;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::{BarrierState, NOT_RUNNING, State, UNSUPPORTED};
+use super::{BarrierState, NOT_RUNNING, UNSUPPORTED};
 use crate::herder::{Herder, Refusal, ResourceKind};
 use crate::storage::log_error;
 use crate::task::SourceRequests;
 
-/// The time within which a source on another server checks its tables, with default settings.
-const REMOTE_CHECK: Duration = Duration::from_secs(35);
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
 fn failure(refusal: Refusal) -> ConnectorError {
@@ -55,30 +53,31 @@ impl Herder {
         }))
     }
 
-    /// Returns the trail's end at a new barrier, or `None` if this server cannot request one.
-    async fn barrier_end(&self, name: &str) -> Result<Option<i64>, ConnectorError> {
-        let mut running_since = Instant::now();
+    /// Returns the trail's end at a new barrier, or `None` if the source has no barriers.
+    async fn barrier_end(&self, source: &str, sink: &str) -> Result<Option<i64>, Refusal> {
         let mut earlier = None;
-        while earlier.is_some() || running_since.elapsed() < REMOTE_CHECK {
-            match Box::pin(self.barrier(name, earlier)).await.map_err(failure) {
-                Ok(BarrierState::Reached { trail, .. }) => return Ok(trail.map(|end| end.offset)),
-                Ok(BarrierState::Waiting { ticket, .. }) => earlier = ticket,
-                Err(error) if error.code == UNSUPPORTED => break,
-                Err(error) => return Err(error),
-            }
-            if self.status(name).map_or(State::Failed, |status| status.state()) != State::Running {
-                running_since = Instant::now();
+        while !self.runs_elsewhere(source) {
+            match Box::pin(self.barrier(source, earlier)).await? {
+                BarrierState::Reached { trail, .. } => return Ok(trail.map(|end| end.offset)),
+                BarrierState::Waiting { ticket, .. } => earlier = ticket,
             }
         }
-        Ok(None)
+        Ok(Box::pin(self.remote_barrier(source, sink)).await?.trail_end)
     }
 }
 
 #[async_trait]
 impl SourceRequests for Herder {
-    async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
+    async fn source_barrier(
+        &self,
+        sink: &str,
+        topic: &str,
+    ) -> Result<Option<SourceBarrier>, ConnectorError> {
         let Some(source) = self.source_writing(topic) else { return Ok(None) };
-        let end = self.barrier_end(&source.name).await?;
+        let end = match self.barrier_end(&source.name, sink).await.map_err(failure) {
+            Err(error) if error.code == UNSUPPORTED => None,
+            end => end?,
+        };
         let report = loop {
             let Some(report) = self.snapshots_of(&source.name).await? else { return Ok(None) };
             if end.is_some() || report.tables_in(ReadState::Snapshot).next().is_none() {
@@ -107,7 +106,11 @@ impl SourceRequests for Herder {
         let Some(source) = self.source_writing(topic) else { return Ok(None) };
         match Box::pin(self.unredacted_report(&source.name, STAMPS_REPORT)).await {
             Ok((_, json)) => Ok(serde_json::from_value(json).ok()),
-            Err(Refusal::Unknown(..)) => Ok(None),
+            Err(Refusal::Unknown(..)) => {
+                // A source with several readers has no reports at all.
+                let plan = self.plan(&source.name).ok();
+                Ok(plan.filter(|plan| plan.readers().len() == 1).map(|_| BTreeMap::new()))
+            }
             Err(refusal) => Err(failure(refusal)),
         }
     }

@@ -208,7 +208,7 @@ impl SinkContext for WorkerSinkContext {
             // The server is stopping, and `None` would mean that the topic has no source.
             return std::future::pending().await;
         };
-        herder.source_barrier(topic).await
+        herder.source_barrier(&self.connector, topic).await
     }
 
     async fn table_stamps(
