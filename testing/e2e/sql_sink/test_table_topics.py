@@ -78,6 +78,22 @@ class TableTopics(SinkTest):
         self.resume()
         self.shows("SELECT id FROM t")
 
+    def test_tables_that_share_a_compacted_topic(self):
+        topic = f"{self.name}.public.t"
+        self.source("CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1)")
+        self.highwater("topic", "create", topic)
+        self.highwater("topic", "set", topic, "cleanup.policy=compact")
+        router = {"transforms": "one", "transforms.one.type": "RegexRouter"}
+        self.capture(PER_TABLE | router | {"transforms.one.regex": ".*public.u", "transforms.one.replacement": topic})
+
+        def status():
+            return str(self.server.rest("GET", f"/connectors/{self.name}-source/status"))
+
+        remedy = f"highwater topic set {topic} cleanup.policy=delete"
+        self.wait("it warns", lambda: remedy in status())
+        self.highwater(*remedy.split()[1:])
+        self.wait("the warning ends", lambda: remedy not in status())
+
     def test_an_unordered_truncate(self):
         topic = f"{self.name}.public.t"
         self.highwater("topic", "create", topic, "--partitions", "2")

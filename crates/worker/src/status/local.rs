@@ -305,10 +305,7 @@ impl Status {
     fn all_facts(&self) -> Vec<Fact> {
         let mut facts = self.facts.clone();
         for warning in self.setting_warnings.iter().cloned().chain(self.transform_warnings()) {
-            match facts.iter_mut().find(|(name, _)| *name == WARNINGS) {
-                Some((_, lines)) => lines.extend(["\n", &warning]),
-                None => facts.push((WARNINGS, warning)),
-            }
+            add_warning(&mut facts, warning);
         }
         facts
     }
@@ -338,6 +335,14 @@ impl Status {
             );
         }
         ours
+    }
+}
+
+/// Adds a line to a task's warnings.
+pub(crate) fn add_warning(facts: &mut Vec<Fact>, warning: String) {
+    match facts.iter_mut().find(|(name, _)| *name == WARNINGS) {
+        Some((_, lines)) => lines.extend(["\n", &warning]),
+        None => facts.push((WARNINGS, warning)),
     }
 }
 

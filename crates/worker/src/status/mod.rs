@@ -16,7 +16,9 @@ pub(crate) use barriers::{BarrierEnd, Ticket};
 pub(crate) use blocked::{Blocked, STANDS_STILL, unconfirmed_since};
 pub(crate) use freshness::{Freshness, FreshnessBook, PartitionOffsets, Timeline};
 pub(crate) use impact::Impact;
-pub(crate) use local::{ConnectorStatus, Held, KnownStatus, Restarts, Status, error_json};
+pub(crate) use local::{
+    ConnectorStatus, Held, KnownStatus, Restarts, Status, add_warning, error_json,
+};
 pub(crate) use remote::{NOT_RUNNING, RemoteStatus, StoredStatus, Whereabouts};
 pub(crate) use stall::StallDetector;
 pub(crate) use state::State;

@@ -47,6 +47,9 @@ pub(crate) trait ReaderFacts {
 
     /// Returns the next offset of each sink that is reading the trail on this server.
     fn sink_positions(&self, topic: &str) -> BTreeMap<String, i64>;
+
+    /// Returns the topics that other sources than `connector` have written.
+    fn topics_of_other_sources(&self, connector: &str) -> BTreeSet<String>;
 }
 
 /// A sink's requests to the source connector that writes its trail.

@@ -52,6 +52,14 @@ impl ReaderFacts for Herder {
         }
     }
 
+    fn topics_of_other_sources(&self, connector: &str) -> BTreeSet<String> {
+        let mut others = self.names();
+        others.retain(|name| {
+            name != connector && self.plan(name).is_ok_and(|it| it.topics.is_some())
+        });
+        others.iter().flat_map(|name| self.shared.active_topics.of(name)).collect()
+    }
+
     fn sink_positions(&self, topic: &str) -> BTreeMap<String, i64> {
         positions(self, topic)
     }

@@ -4,7 +4,7 @@
 use highwater_connector::{Begin, ConnectorError, Fact, TopicPartition};
 
 use super::poll_loop::RunningSink;
-use super::starts::add_warning;
+use crate::status::add_warning;
 use crate::storage::{Shortfall, log_error};
 
 #[derive(Default)]

@@ -19,6 +19,7 @@ use tracing::Instrument as _;
 use super::poll_loop::RunningSink;
 use super::source_moves::WebhookMode;
 use super::start_search::{PartitionStart, StartSearch};
+use crate::status::add_warning;
 use crate::storage::{SinkStart, TopicEnds, log_error};
 use crate::task::fill::UNFINISHED;
 use crate::task::shared::Shared;
@@ -128,13 +129,6 @@ fn after_loss(stored: Option<SinkStart>, topic_id: String) -> Option<SinkStart> 
 fn search_ended() -> ConnectorError {
     let what = "the search for the sink's start ended early";
     ConnectorError::again("BASELINE_FAILED", ErrorKind::Log, what)
-}
-
-pub(super) fn add_warning(facts: &mut Vec<Fact>, warning: String) {
-    match facts.iter_mut().find(|(name, _)| *name == "warnings") {
-        Some((_, lines)) => lines.extend(["\n", &warning]),
-        None => facts.push(("warnings", warning)),
-    }
 }
 
 impl RunningSink {

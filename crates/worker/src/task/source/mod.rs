@@ -7,6 +7,7 @@
 
 mod barrier;
 mod convert;
+mod merged_topics;
 pub(crate) mod offset_tracker;
 mod outgoing;
 mod pacer;

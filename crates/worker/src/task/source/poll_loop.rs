@@ -19,10 +19,11 @@ use tokio::time::Instant;
 
 use super::barrier::BarrierPhase;
 use super::convert::{Attempts, Outcome, SourceConverter, is_skippable};
+use super::merged_topics::{MergedTopics, Route};
 use super::record_writer::RecordWriter;
 use super::row_skipper::{SKIPPED_ROWS, unconverted, unconverted_gap};
 use crate::config::or_tolerated;
-use crate::status::{Held, Status};
+use crate::status::{Held, Status, add_warning};
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
 
@@ -41,6 +42,8 @@ pub(crate) struct Running {
     pub(crate) writer: Arc<Mutex<RecordWriter>>,
     /// The converter for records that are Connect values, if the source yields any.
     pub(crate) values: Option<SourceConverter>,
+    /// Present if the transforms can change a record's topic.
+    pub(crate) merged_topics: Option<MergedTopics>,
     /// The reason why a record is being retried, if one is.
     pub(crate) trouble: Option<String>,
     pub(crate) flush_interval: Duration,
@@ -83,6 +86,9 @@ impl Running {
         let name = shell_word(&self.name);
         facts.iter_mut().for_each(|(_, text)| *text = text.replace(CONNECTOR_NAME, &name));
         facts.extend((skipped > 0).then(|| (SKIPPED_ROWS, skipped.to_string())));
+        for warning in self.merged_topics.iter().flat_map(MergedTopics::warnings) {
+            add_warning(&mut facts, warning);
+        }
         facts
     }
 
@@ -287,9 +293,13 @@ impl Running {
         record: Record,
         mut writer: LockedWriter,
     ) -> Result<Option<(Option<OutgoingRecord>, LockedWriter)>, ConnectorError> {
+        let route = self.merged_topics.is_some().then(|| Route::of(&record));
         let Some(record) = &self.values()?.transform(record)? else {
             return Ok(Some((None, writer)));
         };
+        if let Some((merged, route)) = self.merged_topics.as_mut().zip(route) {
+            merged.note(route, record);
+        }
         let mut attempts = Attempts::default();
         loop {
             let converted = {
@@ -352,6 +362,9 @@ impl Running {
         self.unreported.acknowledged += acknowledged;
         self.tell(position).await?;
         if self.unreported.is_due() {
+            if let Some(merged) = &mut self.merged_topics {
+                Box::pin(merged.check(&self.name)).await;
+            }
             self.report().await;
         }
         Ok(())

@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::barrier::BarrierPhase;
 use super::convert::SourceConverter;
+use super::merged_topics::MergedTopics;
 use super::poll_loop::{Running, Unreported};
 use super::record_writer::{Contract, OffsetSlot, RecordWriter};
 use super::row_skipper::RowSkipper;
@@ -238,10 +239,13 @@ async fn start(
         meter: Arc::clone(&meter),
         task: pipeline.task,
     });
+    let reroutes = pipeline.conversion.as_ref().is_some_and(|it| it.chain.rerouting().is_some());
     Ok(Running {
         task,
         writer: record_writer,
         values,
+        merged_topics: reroutes
+            .then(|| MergedTopics::new(cluster.admin.clone(), baselines.get().cloned())),
         trouble: None,
         flush_interval: pipeline.settings.flush_interval,
         in_transaction,

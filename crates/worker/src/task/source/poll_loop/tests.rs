@@ -139,6 +139,7 @@ fn bench_under(contract: Contract, polls: Vec<Poll>) -> Bench {
         }),
         writer: Arc::new(Mutex::new(record_writer)),
         values: None,
+        merged_topics: None,
         trouble: None,
         flush_interval: Duration::from_secs(1),
         in_transaction: false,
