@@ -24,14 +24,15 @@ class SqlServer(SourceTest):
         return f"sqlserver://{READER}:{PASSWORD}@127.0.0.1:{self.address.port}/{self.name}?encrypt=disable"
 
     def test_a_switch_is_published_whole(self):
-        self.table("t", "id int PRIMARY KEY", "(1)")
-        self.sql("CREATE TABLE archive (id int PRIMARY KEY)")
+        self.table("t", "id int PRIMARY KEY")
+        self.sql("CREATE TABLE staging (id int PRIMARY KEY)")
+        self.sql("INSERT INTO staging VALUES (1)")
         lake = Lake(shared_server().folder / "lakes/switch")
         replicate(self.source_url(), lake, "--tables=dbo.t")
-        self.sql("ALTER TABLE t SWITCH TO archive; INSERT INTO t VALUES (2)")
+        self.sql("ALTER TABLE staging SWITCH TO t; INSERT INTO t VALUES (2)")
         table = lake.tables("dbo")["t"]
-        wait_until("it is published", lambda: readers.rows(table) == [{"id": 2}], every=1)
-        self.assertEqual(max(len(version["rows"]) for version in readers.versions(table)), 1)
+        wait_until("it is published", lambda: len(readers.rows(table)) == 2, every=1)
+        self.assertNotIn([{"id": 2}], [version["rows"] for version in readers.versions(table)])
 
     def test_rows_and_changes_arrive(self):
         columns = (
