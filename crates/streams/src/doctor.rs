@@ -64,8 +64,9 @@ fn of_warnings(stream: &str, mut warnings: Vec<Warning>) -> Vec<Finding> {
         let sql = (!statements.is_empty()).then(|| statements.join("; ") + ";");
         let remedy = sql.clone().unwrap_or_else(|| {
             format!(
-                "highwater stream show {stream} lists the patterns; correct them with highwater \
-                 stream patch {stream} --set masks=JSON or --set rules=JSON"
+                "highwater stream show {stream} lists the patterns; unless the warning has its own \
+                 remedy, correct them with highwater stream patch {stream} --set masks=JSON or \
+                 --set rules=JSON"
             )
         });
         let finding = Finding::new(Severity::Warning, code, what.join("; "), effect, remedy);

@@ -4,6 +4,7 @@ import json
 
 from testing.e2e.pipelines.shop import ShopTest
 from testing.e2e.rules.heartbeats import stale_tables
+from testing.support.barrier import await_barrier
 from testing.support.waiting import wait_until
 
 
@@ -39,6 +40,19 @@ class Creation(ShopTest):
         self.check_strict_requests()
         self.assertRegex(self.highwater("stream", "patch", "shop-app", "--exclude", "*.salaries"), 'dropped.*"note"')
         self.assertNotIn("dropped", self.highwater("stream", "patch", "shop-app", "--exclude", "*.salaries"))
+
+    def test_a_rule_that_follows_its_migration_finds_the_column(self):
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
+        self.serve()
+        never = {"slot.watch.interval.ms": "3600000", "trail.freshness.interval.ms": "0"}
+        self.write({"all": {"stream": {}}}, settings=never)
+        self.apply()
+        await_barrier(self.server, "shop")
+        self.sql("ALTER TABLE orders ADD tier int")
+        self.write({"all": {"stream": {}}, "app": {"stream": {"rules": rules({"tier": {"eq": 1}})}}}, settings=never)
+        self.apply()
+        await_barrier(self.server, "shop")
+        self.assertEqual(self.server.rest("GET", "/highwater/v1/streams/shop-app")["warnings"], [])
 
     def check_strict_requests(self):
         """Sends what the console sends for a webhook. Other clients only get a warning."""

@@ -3,6 +3,8 @@
 //! The connector runs in this process, because a new pipeline has neither a stored connector nor
 //! table descriptions. Stored rules are not checked: they follow columns that were renamed since.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use highwater_cdc::rules::{
     CATALOG_REPORT, Masks, Review, Rules, SourceCatalog, SourceColumn, Warning,
@@ -21,6 +23,10 @@ use super::checks::Checks;
 use super::discover::Kind;
 use super::selection::{STREAM_KEYS, WEBHOOK_KEYS};
 use super::wanted::{CLASS, WEBHOOK_MODE};
+use crate::waiting::catch_up::barrier;
+
+/// The time that a running source gets to describe its newest columns.
+const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -94,6 +100,12 @@ impl Checks<'_> {
             for Warning { what, .. } in warnings {
                 self.context.api.operator().warn(&format!("{key}: {what}"));
             }
+        }
+        // A rule often follows the migration that added its column, and would pass every row until
+        // the source describes that column. If the source cannot do so now, the destination warns.
+        if changes.source.before.is_some() {
+            let described = Box::pin(barrier(self.context.api, &self.wanted.source.name));
+            let _ = tokio::time::timeout(DESCRIPTION_TIMEOUT, described).await;
         }
         Ok(())
     }
