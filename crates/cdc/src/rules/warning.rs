@@ -80,6 +80,7 @@ pub fn warnings(rules: &Rules, masks: &Masks, tables: &[DescribedTable]) -> Vec<
 /// Returns the newest version of each table name.
 pub(super) fn newest(tables: &[DescribedTable]) -> Vec<&DescribedTable> {
     let mut newest: Vec<_> = tables.iter().collect();
+    newest.retain(|table| !table.description.identity.is_displaced);
     newest.sort_by_cached_key(|table| std::cmp::Reverse(table.description.key()));
     newest.dedup_by(|older, newer| older.description.table == newer.description.table);
     newest

@@ -121,6 +121,7 @@ impl Schemas {
             let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
             let warnings = rules::warnings(&self.settings.rules, &self.settings.masks, &tables);
             self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
+            tables.retain(|table| !table.description.identity.is_displaced);
             tables.sort_by_key(|table| table.description.version);
             self.newest =
                 tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();

@@ -101,6 +101,7 @@ impl Snapshots<'_> {
             return Ok(excluded);
         }
         let mut tables = self.service.schemas.tables_of(source).await?.unwrap_or_default();
+        tables.retain(|table| !table.description.identity.is_displaced);
         tables.sort_by_key(|table| table.description.version);
         for table in tables {
             let name = &table.description.table;

@@ -75,6 +75,7 @@ async fn query(
 ) -> Option<StaleTables> {
     let names = baselines.stale_tables(&source.topic).await?;
     let mut tables = schemas.tables_of(&source).await.ok()?.unwrap_or_default();
+    tables.retain(|table| !table.description.identity.is_displaced);
     tables.sort_by_key(|table| table.description.version);
     let mut newest: BTreeMap<_, _> =
         tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
