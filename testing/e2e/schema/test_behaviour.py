@@ -77,9 +77,10 @@ class Behaviour(CutoverTest):
             urls = " ".join(f"mysql://admin:{PASSWORD}@127.0.0.1:{it.port}/{name}" for it in (source, target))
             self.assertNotIn("warning  left out", self.shell(f"highwater replicate {urls} {FULL}"))
             alterations = "SHOW GLOBAL STATUS LIKE 'Com_alter_table'"
-            before = target.run(alterations)
+            before = int(target.run(alterations).split()[1])
             self.assertIn(f"replaces {collation}", self.shell(f"highwater cutover {urls} --strict"))
-            self.assertEqual(target.run(alterations), before)
+            # The only statement removes the comment by which the sink knew its table.
+            self.assertEqual(int(target.run(alterations).split()[1]), before + 1)
             self.assertEqual(target.run("SELECT id FROM item WHERE mail = 'änn'", name), "1")
             for change in ("n = 0", "facts = '['"):
                 self.assertRaisesRegex(RuntimeError, "(?i)constraint", target.run, f"UPDATE item SET {change}", name)

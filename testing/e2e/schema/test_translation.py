@@ -61,7 +61,7 @@ class Translation(ReplicateTest):
         self.assertIn("foreign key toy_giver_fkey of public.toy: FOREIGN KEY (giver)", printed)
         self.assertNotIn("  sequence ", printed)
         source.run("ALTER TABLE pet ADD name text; INSERT INTO pet VALUES (2, 1, 'b')")
-        self.assertEqual(self.cut_over(source, target).count("domain public.age"), 1)
+        self.assertEqual(self.cut_over(source, target).count("domain public.age:"), 1)
 
         self.assert_rejected(target, "INSERT INTO pet (id, owner) VALUES (3, 9)", "foreign key")
         self.assert_rejected(target, "DELETE FROM pet WHERE id = 1", "foreign key")
