@@ -97,6 +97,10 @@ impl Target {
         Ok(())
     }
 
+    pub(crate) const fn has_prefetch(&self) -> bool {
+        self.prefetched.is_some()
+    }
+
     /// Sends the queued writes, and forgets what was read ahead.
     pub(crate) async fn end_prefetch(&mut self) -> Result<()> {
         let sent = self.send_queue().await;

@@ -122,6 +122,7 @@ impl Applier {
 
     async fn bind_each(&mut self, batch: &mut [Entry], is_open: bool) -> Result<Option<usize>> {
         let (mut last, mut covered) = (None::<(u64, Arc<Binding>)>, 0);
+        let mut single_lookups = 0_u32;
         for at in 0..batch.len() {
             if at >= covered {
                 covered = at + self.read_tables(&batch[at..], is_open).await?;
@@ -140,6 +141,14 @@ impl Applier {
             // A source that captures a target also captures the tables of that target's sink.
             if is_own_table(&change.shape.table.table) {
                 continue;
+            }
+            // Creating a table ends the prefetch. It restarts at doubling intervals, because every
+            // further table may be new too.
+            if !self.target.has_prefetch() && self.tables.binding(change).is_none() {
+                single_lookups += 1;
+                if single_lookups >= 8 && single_lookups.is_power_of_two() {
+                    covered = at + 1;
+                }
             }
             match self.bind(change, Mode::Probe, is_open).await {
                 Ok(Destination::Table(binding)) => {
