@@ -103,6 +103,7 @@ class Audit(ReplicateTest):
             ):
                 source.run(migration)
                 self.passes_without_alarm(2)
+            self.replicate(source, target, "--until-caught-up")
             target.run(f"DROP TABLE {'' if target.engine == 'mysql' else source.name + '.'}later")
             self.until("the missing table is found", lambda audit: audit["state"] == "different")
             self.repair()

@@ -92,7 +92,7 @@ class Long(RehearsalTest):
         self.shell(f"highwater connector stop {source.name}")
         source.run("UPDATE child SET n = 9")
         now = source.run("SELECT pg_current_wal_lsn()")
-        self.shell(f"highwater offsets set {source.name} --to {now} --allow-skip --reason test")
+        self.shell(f"highwater offsets set {source.name} --to {now} --allow-skip {now} --reason test")
         self.shell(f"highwater connector resume {source.name}")
         self.assertEqual(self.differing(source, target), ["child"])
 
