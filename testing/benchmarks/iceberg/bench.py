@@ -24,6 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from testing.benchmarks import measure
 from testing.benchmarks.rows import CREATE, PER_TRANSACTION
@@ -77,6 +78,14 @@ class Cost:
 
 def median(costs: list[Cost]) -> Cost:
     return Cost(**{name: statistics.median(getattr(cost, name) for cost in costs) for name in vars(costs[0])})
+
+
+def current_metadata(table: Path) -> dict[str, Any]:
+    """Reads a table's metadata file. Unlike a request to its sink, that adds nothing to the sink's CPU time."""
+    folder = table / "metadata"
+    with suppress(FileNotFoundError):  # Apache's sink deletes the hint before it replaces it.
+        return dict(json.loads((folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json").read_text()))
+    return {}
 
 
 class Bench:
@@ -158,11 +167,8 @@ class Bench:
         return {"inserts": median(ours[1:]), "apache": median(theirs[1:])}
 
     def has_apache_finished(self) -> bool:
-        folder = self.lake / "apache/rows/metadata"
-        with suppress(FileNotFoundError):  # The hint is deleted before it is replaced.
-            metadata = json.loads((folder / f"v{(folder / 'version-hint.text').read_text()}.metadata.json").read_text())
-            return any(int(each["summary"]["total-records"]) >= self.sizes["rows"] for each in metadata["snapshots"])
-        return False
+        snapshots = current_metadata(self.lake / "apache/rows").get("snapshots", [])
+        return any(int(each["summary"]["total-records"]) >= self.sizes["rows"] for each in snapshots)
 
     def replicate(self, name: str, table: str) -> None:
         """Creates a pipeline into the namespace `name`, and waits for its first copy."""
@@ -207,10 +213,11 @@ class Bench:
         """Times Highwater's sink on the changes of `fill`, which returns their number."""
         self.pause(self.highwater, f"{name}-sink")
         rows, end = fill(), self.barrier(name)
+        [state] = (self.lake / "highwater").glob(f"{name}_sink_*")
 
         def has_finished() -> bool:
-            [stored] = self.highwater.rest("GET", f"/connectors/{name}-sink/offsets")["offsets"]
-            return int(stored["offset"]["kafka_offset"]) >= end
+            metadata = current_metadata(state)
+            return bool(metadata) and int(json.loads(metadata["properties"]["highwater.ledger"])["next_offset"]) >= end
 
         return self.timed(self.highwater, f"{name}-sink", rows, has_finished)
 
