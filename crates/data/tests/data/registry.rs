@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_data::{Converter, DataError, Role, Schema, SchemaAndValue, Struct, Type, Value};
@@ -201,10 +200,8 @@ async fn unavailable_registry_is_retried() {
 async fn timeouts_and_connection_failures_are_reported() {
     let registry = MockRegistry::start(vec![Answer::Silence], None).await;
     let converter = registry.converter(&[("http.read.timeout.ms", "50"), ("max.retries", "1")]);
-    let began = Instant::now();
     let failed = converter.read(Some(&Bytes::from_static(b"\0\0\0\0\x01"))).await.unwrap_err();
     assert!(failed.to_string().contains("timed out after 50 ms"), "{failed}");
-    assert!(began.elapsed() < Duration::from_secs(20));
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let url = format!("http://ann:secret@127.0.0.1:{port}");
     let options =

@@ -215,14 +215,10 @@ pub(crate) async fn keeps_its_bounds_while_the_broker_stalls(make: Make, server:
     writer.send(record("trail", 1)).await.unwrap();
     acknowledged(&mut *writer, 1).await;
     server.proxy.set(Line::Stalled);
-    let mut taken = 0;
-    while let Ok(sent) =
-        timeout(Duration::from_millis(500), writer.send(record("trail", taken + 2))).await
-    {
-        sent.unwrap();
-        taken += 1;
+    for number in 2..52 {
+        timeout(SOON, writer.send(record("trail", number))).await.unwrap().unwrap();
     }
-    assert_eq!(taken, 50);
+    assert!(timeout(Duration::from_millis(500), writer.send(record("trail", 52))).await.is_err());
     assert!(writer.acknowledged().unwrap().is_empty());
     server.proxy.set(Line::Open);
     timeout(SOON, writer.commit()).await.unwrap().unwrap();

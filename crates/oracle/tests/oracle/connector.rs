@@ -115,24 +115,34 @@ impl Bench {
     }
 }
 
-/// Polls the task and acknowledges its records until it is idle, and returns the records. The task
-/// is idle once it has neither advanced nor delivered a change for 1.5 s.
+/// Polls the task and acknowledges its records until it is idle, and returns the records.
 async fn records(task: &mut dyn SourceTask) -> Vec<SourceRecord> {
-    let (mut records, mut heard) = (Vec::new(), Instant::now());
-    let mut mined_to = None;
-    while mined_to.is_none() || heard.elapsed() < Duration::from_millis(1_500) {
-        let polled = records.len();
-        records.extend(task.poll().await.unwrap().into_iter().filter_map(record));
-        let new: &[SourceRecord] = &records[polled..];
-        let now = task.facts().into_iter().find(|(name, _)| *name == "mined_to_scn");
-        if now != mined_to || new.iter().any(|record| record.hw.is_some()) {
-            (heard, mined_to) = (Instant::now(), now);
+    let (mut records, began) = (Vec::new(), Instant::now());
+    // An acknowledgment can cause more records, such as the journal's tombstones.
+    loop {
+        let earlier = records.len();
+        assert!(task.request_barrier());
+        while !task.has_passed_barrier() {
+            records.extend(poll(task, began).await);
         }
-        if let Some(last) = new.last() {
-            task.committed(&*last.position).await.unwrap();
+        if records[earlier..].iter().all(is_heartbeat) {
+            return records;
         }
     }
+}
+
+/// Polls the task once, and acknowledges its records. Fails if the wait that `began` hangs.
+async fn poll(task: &mut dyn SourceTask, began: Instant) -> Vec<SourceRecord> {
+    assert!(began.elapsed() < Duration::from_secs(300), "{}", task.activity());
+    let records: Vec<_> = task.poll().await.unwrap().into_iter().filter_map(record).collect();
+    if let Some(last) = records.last() {
+        task.committed(&*last.position).await.unwrap();
+    }
     records
+}
+
+fn is_heartbeat(record: &SourceRecord) -> bool {
+    record.topic.contains("heartbeat")
 }
 
 /// Polls until the task is idle. Returns each change's redo position and index, and the last

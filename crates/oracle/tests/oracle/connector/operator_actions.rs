@@ -196,7 +196,11 @@ async fn journal_and_transaction_reports_match_the_recoverable_state() {
     let bench = Bench::with(sessions.clone(), &long);
     let mut task = bench.start(None).await.unwrap();
     simulation.run(600);
-    let records = records(&mut *task).await;
+    let mut records = records(&mut *task).await;
+    let began = Instant::now();
+    while !records.last().is_some_and(is_heartbeat) {
+        records.extend(poll(&mut *task, began).await);
+    }
     task.stop().await;
     let stored = records.last().unwrap().position.offset();
     let report = async |name, journal: Vec<OwnRecord>| {
