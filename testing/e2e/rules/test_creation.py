@@ -50,9 +50,11 @@ class Creation(ShopTest):
         await_barrier(self.server, "shop")
         self.sql("ALTER TABLE orders ADD tier int")
         self.write({"all": {"stream": {}}, "app": {"stream": {"rules": rules({"tier": {"eq": 1}})}}}, settings=never)
-        self.apply()
+        printed = self.apply()
         await_barrier(self.server, "shop")
-        self.assertEqual(self.server.rest("GET", "/highwater/v1/streams/shop-app")["warnings"], [])
+        warnings = self.server.rest("GET", "/highwater/v1/streams/shop-app")["warnings"]
+        # The command waits only briefly for a slow source, and then reports that.
+        self.assertTrue(not warnings or "the source is behind" in printed, warnings)
 
     def check_strict_requests(self):
         """Sends what the console sends for a webhook. Other clients only get a warning."""

@@ -54,22 +54,45 @@ class Receivers(ShopTest):
         self.sql("ALTER TABLE orders REPLICA IDENTITY DEFAULT; UPDATE orders SET note = 'a'")
         self.reports("copy", "lacked its old row")
 
-    def test_a_rule_that_is_older_than_its_column_is_reported(self):
+    def check_late_column(self, column, migration, cause, affects_history=False):
         def create(stream):
             body = {"source": {"trail": "shop"}, "rules": json.loads(rules)}
-            return str(self.server.rest("POST", f"/services/v2/stream/{stream}", body))
+            self.server.rest("POST", f"/services/v2/stream/{stream}", body)
 
-        rules = notes("a").replace("note", "zone")
-        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
+        def warnings(stream="app"):
+            return self.server.rest("GET", f"/highwater/v1/streams/{stream}")["warnings"]
+
+        rules = notes("passes").replace("note", column)
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL, ADD spare text")
         self.capture()
-        create("early")
+        create("app")
         self.start("copy", {"http.rules": rules})
-        self.sql("INSERT INTO orders VALUES (2, 'untested')")
-        wait_until("the row passes", lambda: "untested" in self.sent())
-        self.sql("ALTER TABLE orders ADD zone text; DELETE FROM orders")
-        self.reports("copy", "zone was added to public.orders")
-        wait_until("it warns", lambda: "which was added" in str(self.server.rest("GET", "/highwater/v1/streams/early")))
-        self.assertNotIn("which was added", create("late"))
+        self.sql("INSERT INTO orders VALUES (2, 'passes')")
+        wait_until("the row passes", lambda: "passes" in self.sent())
+        self.sql(f"ALTER TABLE orders {migration}; DELETE FROM orders")
+        self.reports("copy", f"{column} is new in public.orders")
+        wait_until("the stream warns", lambda: cause in str(warnings()))
+        wait_until("its table is stale", lambda: stale_tables(self.server, "app") == ["public.orders"])
+        create("late")
+        wait_until("a later stream is checked", lambda: (cause in str(warnings("late"))) == affects_history)
+        self.highwater("snapshot", "shop", "public.orders", "--wait")
+        wait_until("the warning ends", lambda: cause not in str(warnings()))
+        wait_until("it is not stale", lambda: not stale_tables(self.server, "app"))
+
+    def test_a_late_column_that_is_added_is_reported(self):
+        self.check_late_column("zone", "ADD zone text", "was added")
+
+    def test_a_late_column_that_is_renamed_is_reported(self):
+        self.check_late_column("zone", "RENAME spare TO zone", "another name")
+
+    def test_a_late_column_that_replaces_the_tested_one_is_reported(self):
+        migration = "DROP note; ALTER TABLE orders RENAME spare TO note"
+        self.check_late_column("note", migration, "replaced another", affects_history=True)
+
+    def test_a_copy_of_a_per_table_topic_warns(self):
+        self.capture({"topic.routing": "table"})
+        self.start("copy", {"topics": "shop.public.orders"})
+        self.reports("copy", "is not a trail")
 
     def test_a_copy_without_existing_rows_is_incomplete(self):
         self.capture({"snapshot.mode": "no_data"})

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_connector::Generation;
 
-use super::{Filter, is_baseline};
+use super::{Filter, RowVersions, is_baseline};
 use crate::decode::{ChangeEvent, Operation, hw_header};
 use crate::schema::SchemaAction;
 
@@ -50,6 +50,7 @@ pub struct SnapshotIndex {
     gaps: BTreeMap<String, i64>,
     /// The offset of each table's newest record other than DDL, unless its name is void since.
     last_records: BTreeMap<String, i64>,
+    row_versions: RowVersions,
     generation: Option<Generation>,
     /// The first offset of the newest generation. Changes may have been skipped before it.
     generation_start: i64,
@@ -69,6 +70,9 @@ impl SnapshotIndex {
 
     /// Forgets the records that retention has deleted.
     pub fn forget_before(&mut self, log_start: i64) {
+        if self.next < log_start {
+            self.row_versions.note_gap();
+        }
         self.advance(log_start);
         self.gaps.retain(|_, offset| *offset >= log_start);
         self.last_records.retain(|_, offset| *offset >= log_start);
@@ -98,6 +102,12 @@ impl SnapshotIndex {
             _ if event.operation == Operation::Ddl => {}
             Some(last) => *last = offset,
             None => _ = self.last_records.insert(table.to_owned(), offset),
+        }
+        let version = hw.table_version.unwrap_or_default();
+        if event.operation == Operation::SnapshotBegin && !is_baseline(headers) {
+            self.row_versions.note_snapshot(table, version, offset);
+        } else if event.envelope.after.is_some() {
+            self.row_versions.note_row(table, version, offset);
         }
         let mut add = |table: &str, kind| {
             self.marks.entry(table.to_owned()).or_default().push(Mark { offset, kind });
@@ -152,6 +162,11 @@ impl SnapshotIndex {
     /// the records before a rename or drop, which every filter hides.
     pub fn last_record(&self, selects: impl Fn(&str) -> bool) -> Option<i64> {
         self.last_records.iter().filter(|(table, _)| selects(table)).map(|(_, last)| *last).max()
+    }
+
+    /// Returns the table versions whose rows the trail's readers can have.
+    pub const fn row_versions(&self) -> &RowVersions {
+        &self.row_versions
     }
 
     /// Returns the offset after the last mark, rename or drop.

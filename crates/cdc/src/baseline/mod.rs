@@ -9,6 +9,7 @@
 
 mod filter;
 mod index;
+mod row_versions;
 mod source_tables;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use crate::rules::SourceCatalog;
 
 pub use filter::Filter;
 pub use index::{SnapshotIndex, Start};
+pub use row_versions::RowVersions;
 pub use source_tables::{Ancestors, Missing, REPORT, ReadState, SourceTables, plan, request};
 
 /// The name of the header on a baseline's rows, marks and gaps.
@@ -83,6 +85,12 @@ pub trait Baselines: Send + Sync {
     /// they are stale or no longer captured. Returns `None` if the source's state cannot be read.
     async fn stale_tables(&self, _topic: &str) -> Option<Vec<String>> {
         Some(Vec::new())
+    }
+
+    /// Returns the versions of the trail's rows, or `None` if the log cannot be read. The first call
+    /// may read the whole trail.
+    async fn row_versions(&self, _topic: &str) -> Option<RowVersions> {
+        None
     }
 
     /// Reads the catalog of the topic's source. Returns `None` if the source does not answer.

@@ -1,95 +1,284 @@
-//! Finds the tested columns that a table got after some of its rows.
+//! Finds the tested names that came to mean a column after the table had rows.
 //!
-//! A row passes a test while its table lacks the column. Once the column exists, the row's updates
-//! and its delete may fail the test, so a reader's copy would keep the row.
+//! The earlier rows passed for lack of the column, or were tested by another one. No record selects
+//! them again, so a reader's copy can keep a row whose delete is dropped, or lack a row.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use highwater_connector::{TableDescription, TableKey};
 
 use super::filter::{Filter, Rules, existing};
-use super::lineage::{Aliases, DescribedTable};
+use super::lineage::DescribedTable;
 use super::warning::Warning;
-use crate::decode::ChangeEvent;
-use crate::schema::SchemaAction;
+use crate::baseline::RowVersions;
 
-struct LateColumn<'a> {
+/// The way in which a column got its name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Added,
+    Renamed,
+    /// Another column had the name before.
+    Replaced,
+}
+
+struct LateName {
+    origin: Origin,
+    /// The revision of the table in which the column got the name.
+    revision: u32,
+    /// The number of the table's versions before that one.
+    earlier: usize,
+}
+
+/// Returns the late names of a table, whose versions are in ascending order.
+fn late_names(versions: &[&TableDescription]) -> BTreeMap<String, LateName> {
+    let position = |table: &TableDescription, id: &String| {
+        table.columns.iter().position(|column| column.id.as_ref() == Some(id))
+    };
+    let (mut late, mut meanings) = (BTreeMap::new(), BTreeMap::new());
+    for (index, version) in versions.iter().enumerate() {
+        for (name, id) in version.columns.iter().filter_map(|it| Some((&it.name, it.id.as_ref()?)))
+        {
+            let origin = match meanings.insert(name, id) {
+                _ if index == 0 => continue,
+                None if position(versions[0], id).is_some() => Origin::Renamed,
+                None => Origin::Added,
+                Some(old) if old == id => continue,
+                Some(old) => {
+                    let previous = versions[index - 1];
+                    // The source has only lost its proof that this is the same column.
+                    let is_same = position(previous, old) == position(version, id)
+                        && position(previous, id).or(position(version, old)).is_none()
+                        && !version.identity.dropped_columns.contains(old);
+                    if is_same {
+                        continue;
+                    }
+                    Origin::Replaced
+                }
+            };
+            late.insert(
+                name.clone(),
+                LateName { origin, revision: version.identity.revision, earlier: index },
+            );
+        }
+    }
+    late
+}
+
+struct Table {
+    newest: DescribedTable,
+    versions: Vec<TableKey>,
+    names: BTreeMap<String, LateName>,
+}
+
+/// A late column that a rule tests.
+pub struct LateColumn<'a> {
     number: usize,
     filter: &'a Filter,
-    table: &'a DescribedTable,
+    table: &'a Table,
     name: &'a str,
+    late: &'a LateName,
+    /// Whether the rule is known to be older than the column.
+    follows_rule: bool,
 }
 
-impl LateColumn<'_> {
+impl<'a> LateColumn<'a> {
     fn id(&self) -> String {
-        let table = self.table.description.identity.id.as_deref().unwrap_or_default();
-        format!("{table}/{}", self.name)
+        let table = self.table.newest.description.identity.id.as_deref().unwrap_or_default();
+        format!("{table}/{}/{}", self.late.revision, self.name)
+    }
+
+    /// Returns true if a rule that knows the column gives the right answer for earlier records.
+    fn is_implied(&self) -> bool {
+        match self.late.origin {
+            Origin::Added => self.filter.has_exact_names(),
+            Origin::Renamed => true,
+            Origin::Replaced => false,
+        }
+    }
+
+    fn has_earlier_rows(&self, trail: Option<&RowVersions>) -> Option<bool> {
+        trail?.has_rows(&self.table.versions, self.late.earlier)
+    }
+
+    /// Returns true if every reader of the earlier rows has selected them without this column.
+    pub fn affects_all_readers(&self) -> bool {
+        self.follows_rule || self.late.origin == Origin::Replaced
+    }
+
+    /// Returns the table's name if its readers still have rows from before the column, or if
+    /// its trail has not been searched yet.
+    pub fn stale_table(&self, trail: Option<&RowVersions>) -> Option<&'a String> {
+        (trail.is_none() || self.has_earlier_rows(trail)?)
+            .then_some(&self.table.newest.description.table)
+    }
+
+    /// Warns if readers may have rows from before the column. `trail` is `None` if it is unknown.
+    pub fn warning(&self, trail: Option<&RowVersions>) -> Option<Warning> {
+        let remedy = match self.has_earlier_rows(trail) {
+            Some(true) => "read the table again with highwater snapshot",
+            None if self.follows_rule => {
+                "unless they have reloaded the table since, start them over; a recreated stream \
+                 has no such warning"
+            }
+            _ => return None,
+        };
+        let how = match self.late.origin {
+            Origin::Added => "was added to",
+            Origin::Renamed => "had another name in",
+            Origin::Replaced => "replaced another column of",
+        };
+        let what = format!(
+            "rule {} tests {}, which {how} {}, so consumers may have other rows than it selects; {remedy}",
+            self.number, self.name, self.table.newest.description.table
+        );
+        Some(Warning::new(Warning::UNDECIDABLE, what))
     }
 }
 
-impl Rules {
-    fn late<'a>(&'a self, tables: &'a [DescribedTable]) -> Vec<LateColumn<'a>> {
-        let mut late = Vec::new();
-        for table in existing(tables).into_iter().filter(|table| self.may_deliver(table)) {
-            let DescribedTable { description, aliases } = table;
-            let was_missing = |name: &&String| {
-                tables.iter().any(|old| {
-                    old.description.identity.id == description.identity.id
-                        && !old.description.columns.is_empty()
-                        && old.aliases.is_added_later(aliases.current_name(name))
-                })
-            };
-            for (number, filter) in self.filters_of(&description.table, aliases) {
-                let names = filter.value_columns().filter(was_missing);
-                late.extend(names.map(|name| LateColumn { number, filter, table, name }));
+/// The columns of a source that got their names after their tables were first described.
+#[derive(Default)]
+pub struct LateColumns(Vec<Table>);
+
+impl LateColumns {
+    /// Examines all versions of a source's tables.
+    pub fn of(tables: &[DescribedTable]) -> Self {
+        let mut histories = BTreeMap::<_, Vec<&TableDescription>>::new();
+        for DescribedTable { description, .. } in tables {
+            if description.columns.iter().any(|column| column.id.is_some()) {
+                histories.entry(&description.identity.id).or_default().push(description);
             }
         }
-        late
-    }
-
-    /// Returns the ids of the tested columns that were added to their tables. They do no harm to
-    /// rules that are written now.
-    pub fn added_columns(&self, tables: &[DescribedTable]) -> BTreeSet<String> {
-        self.late(tables).iter().map(LateColumn::id).collect()
-    }
-
-    /// Warns about the columns without which rows may have passed. `known` is the result of
-    /// [`Self::added_columns`] from when the rules were written.
-    pub fn late_columns(
-        &self,
-        tables: &[DescribedTable],
-        known: &BTreeSet<String>,
-    ) -> Vec<Warning> {
-        let mut late = self.late(tables);
-        late.retain(|it| !it.filter.has_exact_names() || !known.contains(&it.id()));
-        let warning = |LateColumn { number, table, name, .. }: &LateColumn<'_>| {
-            let table = &table.description.table;
-            let what = format!(
-                "rule {number} tests {name}, which was added to {table}, so consumers may keep \
-                 earlier rows whose changes it now drops; create the stream again with only exact \
-                 names in that rule's objectNames, and start its consumers over"
-            );
-            Warning::new(Warning::UNDECIDABLE, what)
-        };
-        late.iter().map(warning).collect()
-    }
-
-    /// Returns true if a rule cannot test this row, because its table lacks a column.
-    pub fn lacks_column(&self, change: &ChangeEvent<'_>, aliases: &Aliases) -> bool {
-        let Some(table) = change.qualified_table() else { return false };
-        self.filters_of(table, aliases).any(|(_, filter)| {
-            filter.value_columns().map(|name| aliases.current_name(name)).any(|name| {
-                aliases.column(name).is_none()
-                    && !(aliases.is_added_later(name) && filter.assumes_null(change))
+        let found = existing(tables).into_iter().filter_map(|table| {
+            let DescribedTable { description, aliases } = table;
+            let mut versions = histories.remove(&description.identity.id)?;
+            versions.sort_by_key(|version| version.identity.revision);
+            Some(Table {
+                names: Some(late_names(&versions)).filter(|names| !names.is_empty())?,
+                newest: DescribedTable {
+                    description: description.clone(),
+                    aliases: aliases.clone(),
+                },
+                versions: versions.iter().map(|version| version.key()).collect(),
             })
-        })
+        });
+        Self(found.collect())
     }
 
-    /// Returns a tested column that this record adds to its table.
-    pub fn added_by(&self, change: &ChangeEvent<'_>, aliases: &Aliases) -> Option<String> {
-        let table = change.qualified_table()?;
-        let tested = || self.filters_of(table, aliases).flat_map(|(_, it)| it.value_columns());
-        change.schema_change().ok()??.actions.into_iter().find_map(|action| match action {
-            SchemaAction::ColumnAdded { name, .. } if tested().any(|it| *it == name) => Some(name),
-            _ => None,
-        })
+    fn tested<'a>(&'a self, rules: &'a Rules) -> Vec<LateColumn<'a>> {
+        let mut tested = Vec::new();
+        for table in self.0.iter().filter(|table| rules.may_deliver(&table.newest)) {
+            let DescribedTable { description, aliases } = &table.newest;
+            for (number, filter) in rules.filters_of(&description.table, aliases) {
+                tested.extend(filter.value_columns().filter_map(|name| {
+                    let late = table.names.get(name)?;
+                    Some(LateColumn { number, filter, table, name, late, follows_rule: false })
+                }));
+            }
+        }
+        tested
+    }
+
+    /// Returns the ids of the tested ones, which a stream stores with new rules.
+    pub fn ids(&self, rules: &Rules) -> BTreeSet<String> {
+        self.tested(rules).iter().map(LateColumn::id).collect()
+    }
+
+    /// Returns the tested ones for which earlier rows may have been selected wrongly. `known` is the
+    /// result of [`Self::ids`] from when the rules were written, if that was stored.
+    pub fn suspects<'a>(
+        &'a self,
+        rules: &'a Rules,
+        known: Option<&BTreeSet<String>>,
+    ) -> Vec<LateColumn<'a>> {
+        let mut tested = self.tested(rules);
+        tested.retain_mut(|column| {
+            let is_known = known.map(|known| known.contains(&column.id()));
+            column.follows_rule = is_known == Some(false);
+            is_known != Some(true) || !column.is_implied()
+        });
+        tested
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use highwater_connector::Column;
+    use serde_json::json;
+
+    use super::*;
+    use crate::rules::Lineage;
+
+    /// Each version lists its columns as `id=name`, and the dropped ones as `-id`.
+    fn history(versions: &[&str]) -> LateColumns {
+        let mut lineage = Lineage::default();
+        for (version, columns) in (1..).zip(versions) {
+            let mut table = TableDescription { table: "s.t".into(), version, ..Default::default() };
+            (table.identity.id, table.identity.revision) = (Some("t".into()), version);
+            for word in columns.split(' ') {
+                table.identity.dropped_columns.extend(word.strip_prefix('-').map(str::to_owned));
+                table.columns.extend(word.split_once('=').map(|(id, name)| Column {
+                    id: Some(id.into()),
+                    name: name.into(),
+                    ..Column::default()
+                }));
+            }
+            lineage.add(table.into());
+        }
+        LateColumns::of(&lineage.all())
+    }
+
+    fn rules() -> Rules {
+        let filter = json!({"objectNames": ["s.t"], "where": {"zone": {"eq": 1}}});
+        Rules::from_json(&json!([{"action": "include", "filter": filter}])).unwrap()
+    }
+
+    #[test]
+    fn a_late_column_matters_while_readers_have_earlier_rows() {
+        let (late, rules) = (history(&["1=a", "1=zone"]), rules());
+        let column = late.suspects(&rules, Some(&BTreeSet::new())).remove(0);
+        let stale_and_warns = |trail: &RowVersions| {
+            [column.stale_table(Some(trail)).is_some(), column.warning(Some(trail)).is_some()]
+        };
+        let mut trail = RowVersions::default();
+        assert_eq!(stale_and_warns(&trail), [false, false]);
+        trail.note_snapshot("s.t", 1, 0);
+        trail.note_row("s.t", 1, 1);
+        assert_eq!(stale_and_warns(&trail), [true, true]);
+        trail.note_snapshot("s.t", 2, 2);
+        trail.note_row("s.t", 2, 3);
+        assert_eq!(stale_and_warns(&trail), [false, false]);
+        trail.note_gap();
+        assert_eq!(stale_and_warns(&trail), [false, true]);
+    }
+
+    #[test]
+    fn a_table_is_stale_if_a_tested_name_gets_another_column_after_the_rule() {
+        let rules = rules();
+        // The versions, whether the last one makes the table stale, and whether a new rule warns.
+        let cases: [(&[&str], bool, bool); 11] = [
+            (&["1=zone 2=a", "2=a 3=zone"], true, true),
+            (&["1=a", "1=a 2=zone"], true, false),
+            (&["1=a", "1=zone"], true, false),
+            (&["1=a 2=zone", "1=zone 2=a"], true, true),
+            (&["1=zone", "-1 2=zone"], true, true),
+            (&["1=zone 2=a", "2=zone"], true, true),
+            (&["1=zone", "1=a", "1=a 2=zone"], true, true),
+            (&["1=a", "1=a 2=zone", "1=a", "1=a 3=zone"], true, true),
+            (&["1=zone", "1=a", "1=zone"], false, false),
+            (&["1=zone", "1=zone 2=a"], false, false),
+            (&["1=zone", "2=zone"], false, false),
+        ];
+        for (versions, is_stale, warns) in cases {
+            let known = history(&versions[..versions.len() - 1]).ids(&rules);
+            let late = history(versions);
+            let suspects = late.suspects(&rules, Some(&known));
+            assert_eq!(
+                suspects.iter().any(LateColumn::affects_all_readers),
+                is_stale,
+                "{versions:?}"
+            );
+            let of_new_rule = late.suspects(&rules, Some(&late.ids(&rules)));
+            assert_eq!(!of_new_rule.is_empty(), warns, "{versions:?}");
+        }
     }
 }

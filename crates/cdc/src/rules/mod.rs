@@ -17,6 +17,7 @@ mod masks;
 mod pattern;
 mod review;
 mod row_format;
+mod tested_columns;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -26,9 +27,11 @@ mod warning;
 
 pub use catalog::{CATALOG_REPORT, SourceCatalog, SourceColumn};
 pub use filter::Rules;
+pub use late_columns::{LateColumn, LateColumns};
 pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
 pub use masks::{Mask, Masks};
 pub use review::Review;
 pub use row_format::RowFormat;
+pub use tested_columns::TestedColumns;
 pub use typed::{ANY_JSON, typed_json_type, typed_value};
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};

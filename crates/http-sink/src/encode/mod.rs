@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation, key_columns};
-use highwater_cdc::rules::{Aliases, RowFormat};
+use highwater_cdc::rules::{Aliases, RowFormat, TestedColumns};
 use highwater_connector::text::row_data;
 use highwater_connector::{
     ConnectorError, LogRecord, Problem, SideTopics, SinkRecord, TopicPartition, name_parts,
@@ -56,8 +56,9 @@ pub(crate) struct Encoder {
     after_ddl: BTreeSet<TopicPartition>,
     /// For each table whose latest update or delete a rule could not decide, the warning.
     undecided: BTreeMap<String, String>,
-    /// The ids of the tables whose rows have passed a rule for lack of its column.
-    untested: BTreeSet<Option<String>>,
+    tested: TestedColumns,
+    /// The warning for a copy that reads a per-table topic.
+    without_ddl: Option<String>,
     /// Whether the worker has called `reads_raw`, which it does only if the connector has no
     /// transforms.
     ///
@@ -97,7 +98,8 @@ impl Encoder {
             selection: Selection::default(),
             after_ddl: BTreeSet::new(),
             undecided: BTreeMap::new(),
-            untested: BTreeSet::new(),
+            tested: TestedColumns::default(),
+            without_ddl: None,
             gets_raw: AtomicBool::new(false),
         })
     }
@@ -118,7 +120,10 @@ impl Encoder {
 
     pub(crate) fn warnings(&self) -> Vec<&str> {
         let of_receiver = self.drift.warnings.iter().chain(&self.missed.warnings);
-        let all = of_receiver.chain(&self.schemas.warnings).chain(self.undecided.values());
+        let all = of_receiver
+            .chain(&self.without_ddl)
+            .chain(&self.schemas.warnings)
+            .chain(self.undecided.values());
         all.take(MAX_WARNINGS).map(String::as_str).collect()
     }
 
@@ -143,7 +148,7 @@ impl Encoder {
         };
         let aliases = aliases.as_deref();
         self.note_undecided(&change, aliases);
-        self.note_late_column(&change, aliases);
+        self.note_migrations(&original.from.topic, &change, aliases);
         self.note_cascades(original, &change, aliases);
         let messages = match self.select(original, &change, aliases) {
             Selected::Nothing => Ok(Vec::new()),
@@ -217,24 +222,29 @@ impl Encoder {
         self.note_missed(warning);
     }
 
-    /// Reports a copy that may have received rows before their table got a tested column.
-    fn note_late_column(&mut self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) {
-        let rules = &self.settings.rules;
-        let Some(aliases) = aliases.filter(|_| self.settings.mode == Some(Mode::Copy)) else {
+    /// Reports the migrations that a copy cannot follow.
+    fn note_migrations(
+        &mut self,
+        topic: &str,
+        change: &ChangeEvent<'_>,
+        aliases: Option<&Aliases>,
+    ) {
+        let (Some(Mode::Copy), Some(aliases), Some(table)) =
+            (self.settings.mode, aliases, change.qualified_table())
+        else {
             return;
         };
-        let Some(description) = &aliases.description else { return };
-        let id = &description.identity.id;
-        if change.envelope.after.is_some() && rules.lacks_column(change, aliases) {
-            self.untested.insert(id.clone());
-        } else if (self.drift.is_resumed || self.untested.contains(id))
-            && let Some(column) = rules.added_by(change, aliases)
-            && rules.selects_table(&description.table, Some(aliases))
-        {
+        if self.without_ddl.is_none() && change.server().is_some_and(|trail| trail != topic) {
+            self.without_ddl = Some(format!(
+                "topic {topic} is not a trail and has no records of schema changes, so the receiver \
+                 may differ after one; for a copy, read a source with topic.routing=trail"
+            ));
+        }
+        let rules = &self.settings.rules;
+        if let Some(column) = self.tested.note(rules, change, aliases, self.drift.is_resumed) {
             self.drift.warn(format!(
-                "the tested column {column} was added to {}, so the receiver may keep earlier rows \
-                 that the rules exclude",
-                description.table
+                "the tested column {column} is new in {table}, so the receiver may have other rows \
+                 than the rules select"
             ));
         }
     }

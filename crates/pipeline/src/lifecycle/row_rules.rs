@@ -105,7 +105,11 @@ impl Checks<'_> {
         // the source describes that column. If the source cannot do so now, the destination warns.
         if changes.source.before.is_some() {
             let described = Box::pin(barrier(self.context.api, &self.wanted.source.name));
-            let _ = tokio::time::timeout(DESCRIPTION_TIMEOUT, described).await;
+            if tokio::time::timeout(DESCRIPTION_TIMEOUT, described).await.is_err() {
+                self.context.api.operator().warn(
+                    "the source is behind, so a rule on a new column may first pass other rows",
+                );
+            }
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use highwater_cdc::rules::fields::Problem;
+use highwater_cdc::rules::{LateColumns, fields::Problem};
 use highwater_cdc::rules::{Rules, Warning};
 use serde_json::{Value, json};
 
@@ -255,16 +255,23 @@ async fn put(service: &Service, name: &str, resource: Resource) -> Result<Arc<St
             ..Creation::default()
         },
     };
-    if resource.rules.filters_values()
-        && earlier.is_none_or(|it| it.resource.rules != resource.rules)
-    {
-        let tables = service.schemas.tables_of(&resource.source()).await.ok().flatten();
-        creation.added_columns = resource.rules.added_columns(&tables.unwrap_or_default());
+    if earlier.is_none_or(|it| it.resource.rules != resource.rules) {
+        let late = late_columns(service, &resource).await;
+        creation.late_columns = late.map(|late| late.ids(&resource.rules));
     }
     let (stream, topic) = (Stream::new(name, resource, creation), &service.config.state_topic);
     store::store(service.log.as_ref(), topic, &stream).await.map_err(not_stored)?;
     service.registry.put(stream.clone());
     Ok(stream)
+}
+
+/// Returns `None` if no rule tests values, or the log cannot be read.
+async fn late_columns(service: &Service, resource: &Resource) -> Option<LateColumns> {
+    if !resource.rules.filters_values() {
+        return None;
+    }
+    let tables = service.schemas.tables_of(&resource.source()).await.ok()?;
+    Some(LateColumns::of(&tables.unwrap_or_default()))
 }
 
 /// Also returns true if the answer is unknown, because each connection then asks again.

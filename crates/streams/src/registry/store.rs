@@ -38,9 +38,10 @@ pub(crate) struct Creation {
     /// stream must keep the tokens that it has issued (rule S1).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fingerprints_snapshots: bool,
-    /// The tested columns that had already been added to their tables. New rules replace this set.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) added_columns: BTreeSet<String>,
+    /// The late columns that the rules tested when they were written, or `None` if unknown. New
+    /// rules replace them, because they also invalidate the consumers' tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) late_columns: Option<BTreeSet<String>>,
 }
 
 /// A stored stream that this release cannot read. Requests for it are rejected; other streams are

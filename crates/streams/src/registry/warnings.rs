@@ -1,15 +1,18 @@
 //! Checks a stream's masks and rules against its tables and its source (rule U5 in
 //! `docs/reference/invariants.md`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::rules::{OldValues, Review, SourceCatalog, Warning};
+use highwater_cdc::baseline::RowVersions;
+use highwater_cdc::rules::{LateColumns, OldValues, Review, SourceCatalog, Warning};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::store::Creation;
 use crate::config::StreamsConfig;
 use crate::resource::Resource;
+use crate::source::refreshed::Refreshed;
 use crate::source::schema_cache::SchemaCache;
 
 /// The time for which a source's answer is reused, so that status requests cannot load its database.
@@ -46,6 +49,7 @@ impl<T: Clone> SourceAnswer<T> {
 pub(crate) struct Checker {
     old_values: SourceAnswer<Vec<OldValues>>,
     catalog: SourceAnswer<SourceCatalog>,
+    row_versions: Refreshed<Arc<RowVersions>>,
     latest: parking_lot::Mutex<LatestCheck>,
 }
 
@@ -71,11 +75,29 @@ impl Checker {
         if let Some(creation) = creation.filter(|_| resource.rules.filters_values())
             && let Ok(Some(tables)) = schemas.tables_of(&resource.source()).await
         {
-            found.extend(resource.rules.late_columns(&tables, &creation.added_columns));
+            let late = LateColumns::of(&tables);
+            let suspects = late.suspects(&resource.rules, creation.late_columns.as_ref());
+            if !suspects.is_empty() {
+                let trail = self.row_versions(resource, config).await;
+                found.extend(suspects.iter().filter_map(|it| it.warning(trail.as_deref())));
+            }
         }
         let warnings = found.iter().map(|warning| warning.what.clone()).collect();
         *self.latest.lock() = LatestCheck { started, warnings };
         found
+    }
+
+    /// Searches the stream's topic, so only streams with a late column should ask.
+    pub(crate) async fn row_versions(
+        &self,
+        resource: &Resource,
+        config: &StreamsConfig,
+    ) -> Option<Arc<RowVersions>> {
+        let baselines = config.baselines.clone().filter(|_| resource.reads_trail())?;
+        let topic = resource.source().topic;
+        self.row_versions
+            .get(async move { baselines.row_versions(&topic).await.map(Arc::new) })
+            .await
     }
 
     pub(crate) async fn review(

@@ -5,6 +5,7 @@
 //! Without it, a client that receives no records for a long time would keep an old token, and
 //! retention would delete that token's position.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_cdc::rules::Aliases;
@@ -12,6 +13,7 @@ use highwater_kafka::Watermarks;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::Session;
 use crate::fanout::chunk::ReadState;
 use crate::fanout::log_status::LogStatus;
 use crate::pipeline::stream_context::StreamContext;
@@ -90,9 +92,16 @@ pub(crate) fn record(
 }
 
 /// Adds to a heartbeat's `capture` the stale tables that the connection receives, and those that
-/// have left its rules.
-pub(super) fn add_stale_tables(record: &mut Value, context: &StreamContext, tables: &StaleTables) {
-    let StreamContext { rules, redaction, .. } = context;
+/// have left its rules or got a tested column.
+pub(super) async fn add_stale_tables(record: &mut Value, session: &Session, tables: &StaleTables) {
+    let StreamContext { rules, redaction, .. } = &*session.context;
+    let stream = &session.admission.stream;
+    let mut late = tables.late_columns.suspects(rules, stream.creation.late_columns.as_ref());
+    late.retain(|column| column.affects_all_readers() && stream.resource.reads_trail());
+    let trail = match late.is_empty() {
+        true => None,
+        false => stream.checker.row_versions(&stream.resource, &session.service.config).await,
+    };
     let received =
         tables.stale.iter().filter(|(table, it)| rules.selects_table(table, it.as_ref()));
     let lost = tables.unfollowed.iter().filter(|(table, aliases)| {
@@ -100,7 +109,8 @@ pub(super) fn add_stale_tables(record: &mut Value, context: &StreamContext, tabl
         !rules.selects_table(table, Some(aliases))
             && rules.selects_table(table, Some(&Aliases { parents, ..Aliases::default() }))
     });
-    let mut names: Vec<_> = received.map(|it| it.0).chain(lost.map(|it| it.0)).collect();
+    let mut names: BTreeSet<_> = received.map(|it| it.0).chain(lost.map(|it| it.0)).collect();
+    names.extend(late.iter().filter_map(|column| column.stale_table(trail.as_deref())));
     names.retain(|table| redaction.sight.as_ref().is_none_or(|sight| sight.has_some_of(table)));
     if !names.is_empty() {
         record["capture"]["stale"] = json!(names);

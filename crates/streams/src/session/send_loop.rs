@@ -122,7 +122,7 @@ impl<'a> SendLoop<'a> {
             let stale =
                 Box::pin(service.stale_tables.get(&context.source, baselines, &service.schemas))
                     .await;
-            heartbeat::add_stale_tables(&mut record, context, &stale);
+            Box::pin(heartbeat::add_stale_tables(&mut record, self.session, &stale)).await;
         }
         self.tell([record]).await
     }

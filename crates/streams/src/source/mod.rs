@@ -8,5 +8,6 @@ pub(crate) mod kafka_log;
 pub(crate) mod log;
 pub(crate) mod look_back;
 pub(crate) mod overlap;
+pub(crate) mod refreshed;
 pub(crate) mod schema_cache;
 pub(crate) mod stale_tables;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{
-    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SnapshotIndex, SourceTables,
+    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, RowVersions, SnapshotIndex,
+    SourceTables,
 };
 use highwater_cdc::repair::Repair;
 use highwater_cdc::rules::{CATALOG_REPORT, SourceCatalog};
@@ -396,6 +397,15 @@ impl Baselines for Herder {
             }
         }
         Some(tables)
+    }
+
+    async fn row_versions(&self, topic: &str) -> Option<RowVersions> {
+        loop {
+            let mut trail = self.trails.get(topic).lock_owned().await;
+            if trail.scan.advance(&self.shared.cluster, topic, i64::MAX).await.ok()? {
+                return Some(trail.scan.index.row_versions().clone());
+            }
+        }
     }
 
     async fn catalog(&self, topic: &str) -> Option<SourceCatalog> {

@@ -1,0 +1,58 @@
+//! Finds the record of a trail at which a tested name begins to mean another column.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::filter::Rules;
+use super::lineage::Aliases;
+use crate::decode::ChangeEvent;
+use crate::schema::SchemaAction;
+
+/// The columns by which one reader of a trail has tested rows.
+#[derive(Default)]
+pub struct TestedColumns {
+    /// By table id and tested name, the ids of the columns. `None` stands for an untested row.
+    used: BTreeMap<(Option<String>, String), BTreeSet<Option<String>>>,
+}
+
+impl TestedColumns {
+    /// Examines the next record. Returns a tested name if the record gives it to another column than
+    /// the one that selected the earlier rows. `is_resumed` is true if those rows are not all known.
+    pub fn note(
+        &mut self,
+        rules: &Rules,
+        change: &ChangeEvent<'_>,
+        aliases: &Aliases,
+        is_resumed: bool,
+    ) -> Option<String> {
+        let (table, description) = change.qualified_table().zip(aliases.description.as_ref())?;
+        let key = |name: &String| (description.identity.id.clone(), name.clone());
+        let tested = || {
+            let filters = rules.filters_of(table, aliases).map(|(_, filter)| filter);
+            filters.flat_map(|filter| filter.value_columns().map(move |name| (filter, name)))
+        };
+        for (filter, name) in tested().filter(|_| change.envelope.after.is_some()) {
+            let own = aliases.current_name(name);
+            if !(aliases.is_added_later(own) && filter.assumes_null(change)) {
+                let id = aliases.column(own).and_then(|column| column.id.clone());
+                self.used.entry(key(name)).or_default().insert(id);
+            }
+        }
+        let actions = change.schema_change().ok()??.actions;
+        // All columns get new ids with another partitioned table.
+        if actions.iter().any(|it| {
+            matches!(it, SchemaAction::PartitionAttached | SchemaAction::PartitionDetached { .. })
+        }) {
+            return None;
+        }
+        let mut named = actions.into_iter().filter_map(|action| match action {
+            SchemaAction::ColumnAdded { name, id, .. }
+            | SchemaAction::ColumnRenamed { to: name, id, .. } => Some((name, id)),
+            _ => None,
+        });
+        let late = named.find(|(name, id)| {
+            let mut used = self.used.get(&key(name)).into_iter().flatten();
+            tested().any(|(_, it)| it == name) && (is_resumed || used.any(|it| it != id))
+        });
+        late.filter(|_| rules.selects_table(table, Some(aliases))).map(|(name, _)| name)
+    }
+}
