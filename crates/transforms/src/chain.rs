@@ -1,6 +1,7 @@
 //! A connector's chain of transforms.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_config::Problem;
 use highwater_data::DataError;
@@ -278,6 +279,19 @@ impl Chain {
     /// Returns true if the transforms can mask, remove or drop data of a record's value.
     pub fn may_withhold_value(&self) -> bool {
         self.links.iter().any(|link| link.profile.may_withhold(RecordPart::Value))
+    }
+
+    /// Returns the topic that the records of `topic` get, as far as its name decides that.
+    pub fn route(&self, topic: &str) -> Arc<str> {
+        // This bypasses the links' observers, whose warnings are about real records.
+        self.links.iter().filter(|link| link.transform.reroutes()).fold(
+            topic.into(),
+            |topic, link| {
+                let record = Some(Record::new(&*topic)).filter(|record| link.applies_to(record));
+                let routed = record.and_then(|record| link.transform.apply(record).ok()?);
+                routed.map_or(topic, |routed| routed.topic)
+            },
+        )
     }
 
     /// Applies the transforms to a record. Returns `None` if the record is dropped.

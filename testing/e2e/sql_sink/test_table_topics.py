@@ -4,6 +4,7 @@ import json
 import shlex
 
 from testing.e2e.sql_sink.sink_test import SinkTest
+from testing.support.barrier import await_barrier
 
 PER_TABLE = {"topic.routing": "table"}
 
@@ -91,6 +92,11 @@ class TableTopics(SinkTest):
 
         remedy = f"highwater topic set {topic} cleanup.policy=delete"
         self.wait("it warns", lambda: remedy in status())
+        await_barrier(self.server, f"{self.name}-source")
+        self.server.stop()
+        self.server.start()
+        self.source("INSERT INTO u VALUES (2)")
+        self.wait("one table's change renews the warning", lambda: remedy in status())
         self.highwater(*remedy.split()[1:])
         self.wait("the warning ends", lambda: remedy not in status())
 

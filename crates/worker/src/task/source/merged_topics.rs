@@ -7,9 +7,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_connector::remedy::Action;
+use highwater_connector::{Routing, TableDescription};
 use highwater_data::Value;
 use highwater_kafka::Admin;
-use highwater_transforms::Record;
+use highwater_transforms::{Chain, Record};
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, timeout};
 
@@ -50,7 +51,7 @@ impl Origins {
         }
     }
 
-    /// Returns the topics with several tables. `foreign` has the topics that other sources write.
+    /// Returns the topics with several tables. `foreign` has those with records from elsewhere.
     fn merged(&self, foreign: &BTreeSet<String>) -> Vec<Arc<str>> {
         let all = self.0.iter();
         let merged =
@@ -59,20 +60,43 @@ impl Origins {
     }
 }
 
+/// Returns the topics that several of these tables share. A table may have written only in an
+/// earlier run.
+pub(super) fn shared_topics(
+    routing: &Routing,
+    chain: &Chain,
+    tables: &[TableDescription],
+) -> BTreeSet<String> {
+    let Routing::Tables(prefix) = routing else { return BTreeSet::new() };
+    // A renamed or recreated table counts once.
+    let by_id: BTreeMap<_, _> =
+        tables.iter().map(|it| (it.identity.id.as_ref().unwrap_or(&it.table), &it.table)).collect();
+    let names: BTreeSet<_> = by_id.into_values().collect();
+    let routed = names.into_iter().map(|name| chain.route(&format!("{prefix}.{name}")).to_string());
+    let mut seen = BTreeSet::new();
+    routed.filter(|topic| !seen.insert(topic.clone())).collect()
+}
+
 pub(crate) struct MergedTopics {
     admin: Admin,
     herder: Option<Weak<dyn SinkBaselines>>,
     origins: Origins,
+    shared: BTreeSet<String>,
     checked: Instant,
     compacted: BTreeSet<Arc<str>>,
 }
 
 impl MergedTopics {
-    pub(super) fn new(admin: Admin, herder: Option<Weak<dyn SinkBaselines>>) -> Self {
+    pub(super) fn new(
+        admin: Admin,
+        herder: Option<Weak<dyn SinkBaselines>>,
+        shared: BTreeSet<String>,
+    ) -> Self {
         Self {
             admin,
             herder,
             origins: Origins::default(),
+            shared,
             checked: Instant::now(),
             compacted: BTreeSet::new(),
         }
@@ -89,7 +113,7 @@ impl MergedTopics {
         }
         let herder = self.herder.as_ref().and_then(Weak::upgrade);
         let foreign = herder.map(|it| it.topics_of_other_sources(connector)).unwrap_or_default();
-        let mut merged = self.origins.merged(&foreign);
+        let mut merged = self.origins.merged(&(&foreign | &self.shared));
         self.compacted.retain(|topic| merged.contains(topic));
         // A check that times out must not always miss the same topics.
         merged.shuffle(&mut rand::rng());
