@@ -4,6 +4,7 @@ mod compaction;
 mod expiry;
 mod names;
 mod orphans;
+mod strays;
 
 pub(crate) use compaction::{
     Activity, Candidate, FILES_PER_PASS, max_file_rows, plan_compaction, tier_start,

@@ -9,6 +9,7 @@ use twox_hash::XxHash3_128;
 
 use super::FileNames;
 use super::names::EXPIRED_SUFFIX;
+use super::strays::oldest_stray;
 use crate::error::{Error, Result};
 use crate::format::{ManifestFile, Status, TableMetadata, decode_manifest, decode_manifest_list};
 use crate::storage::{Listed, Location, Storage};
@@ -33,6 +34,8 @@ pub(crate) struct References {
     folders: [String; 2],
     /// Whether the last search left an expired file, because it is outside the table's location.
     pub(crate) has_left_files: bool,
+    /// The oldest unreferenced file of another writer that the last search could not remove.
+    pub(crate) stray: Option<Listed>,
 }
 
 impl References {
@@ -101,9 +104,10 @@ impl References {
         // These come last, so that a folder which is no longer accessible blocks no listed file.
         let mut recorded = Vec::new();
         let mut orphans = Vec::new();
-        for file in listed {
-            let is_own = names.epoch_of(&file.name).is_some_and(|epoch| epoch <= names.epoch);
-            if !is_own || reachable.contains(&name_hash(&file.name)) {
+        let mut others = Vec::new();
+        for file in listed.into_iter().filter(|file| !reachable.contains(&name_hash(&file.name))) {
+            if names.epoch_of(&file.name).is_none_or(|epoch| epoch > names.epoch) {
+                others.push(file);
                 continue;
             }
             if !file.name.ends_with(EXPIRED_SUFFIX) {
@@ -132,6 +136,9 @@ impl References {
                 recorded.push(file.location);
             }
         }
+        let removed: HashSet<_> = recorded.iter().map(|path| name_hash(path)).collect();
+        others.retain(|file| !removed.contains(&name_hash(&file.name)));
+        self.stray = oldest_stray(others, names, &metadata.location);
         Ok([orphans, recorded].concat())
     }
 

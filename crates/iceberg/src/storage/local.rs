@@ -4,12 +4,12 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use highwater_connector::AllowedPaths;
 
-use super::{MAX_READ_BYTES, too_large};
+use super::{Depth, MAX_READ_BYTES, too_large};
 use crate::error::{Error, Result};
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -104,15 +104,29 @@ impl LocalFile {
         fs::remove_file(&self.path)
     }
 
-    pub(super) fn file_names(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                names.extend(entry.file_name().into_string());
+    pub(super) fn files(&self, depth: Depth) -> io::Result<Vec<(String, SystemTime)>> {
+        let (mut files, mut prefixes) = (Vec::new(), vec![String::new()]);
+        while let Some(prefix) = prefixes.pop() {
+            let entries = match fs::read_dir(self.path.join(&prefix)) {
+                // Another writer's subfolder must not block the removal of the sink's own files.
+                Err(_) if !prefix.is_empty() => continue,
+                entries => entries?,
+            };
+            for entry in entries {
+                let entry = entry?;
+                let Ok(name) = entry.file_name().into_string() else { continue };
+                // This does not follow links, so the listing stays in the allowed folder.
+                match entry.metadata() {
+                    Ok(file) if !file.is_dir() => {
+                        files.push((format!("{prefix}{name}"), file.modified()?))
+                    }
+                    Ok(_) if depth == Depth::Tree => prefixes.push(format!("{prefix}{name}/")),
+                    Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                    _ => {}
+                }
             }
         }
-        Ok(names)
+        Ok(files)
     }
 }
 

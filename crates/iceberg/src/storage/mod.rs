@@ -13,6 +13,7 @@ mod writer;
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use highwater_connector::AllowedPaths;
@@ -40,8 +41,18 @@ pub(crate) struct Storage {
 /// A file in a folder.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Listed {
+    /// The path from the listed folder.
     pub(crate) name: String,
     pub(crate) location: String,
+    pub(crate) modified: SystemTime,
+}
+
+/// The files that a listing has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    Folder,
+    /// Also those of all subfolders.
+    Tree,
 }
 
 /// A location that has passed the allow-lists.
@@ -142,12 +153,17 @@ impl Storage {
 
     /// Lists the files directly in a folder. A missing folder is empty.
     pub(crate) fn list(&self, folder: &str) -> Result<Vec<Listed>> {
+        self.list_to(folder, Depth::Folder)
+    }
+
+    pub(crate) fn list_to(&self, folder: &str, depth: Depth) -> Result<Vec<Listed>> {
         let folder = folder.trim_end_matches('/');
         let names = self.at(folder, |resolved| match resolved {
-            Resolved::Local(folder) => folder.file_names().map_err(local::error),
-            Resolved::S3(prefix) => prefix.file_names(),
+            Resolved::Local(folder) => folder.files(depth).map_err(local::error),
+            Resolved::S3(prefix) => prefix.files(depth),
         });
-        let listed = |name| Listed { location: format!("{folder}/{name}"), name };
+        let listed =
+            |(name, modified)| Listed { location: format!("{folder}/{name}"), name, modified };
         Ok(if_found(names)?.into_iter().flatten().map(listed).collect())
     }
 }

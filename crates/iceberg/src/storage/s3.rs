@@ -1,10 +1,11 @@
 //! S3-compatible storage through `object_store`. Nothing is read from the environment.
 
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::TryStreamExt as _;
 use highwater_net::http::{Request, Response};
 use http_body_util::BodyExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
@@ -16,9 +17,9 @@ use object_store::{
     ClientOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig,
 };
 
-use super::Credentials;
 use super::http::{Http, base_url, block_on};
 use super::lease::{Lease, Leases};
+use super::{Credentials, Depth};
 use crate::error::{Error, Result};
 
 /// Short failures are retried here. After a longer one, the worker restarts the task.
@@ -159,10 +160,21 @@ impl Object {
         wait(self.store.delete(&self.path))
     }
 
-    pub(super) fn file_names(&self) -> Result<Vec<String>> {
+    pub(super) fn files(&self, depth: Depth) -> Result<Vec<(String, SystemTime)>> {
         let listing = wait(self.store.list_with_delimiter(Some(&self.path)))?;
-        let name = |path: &Path| path.filename().filter(|_| *path != self.path).map(str::to_owned);
-        Ok(listing.objects.iter().filter_map(|object| name(&object.location)).collect())
+        let mut objects = listing.objects;
+        // Another writer's subfolder must not block the removal of the sink's own files.
+        if depth == Depth::Tree
+            && !listing.common_prefixes.is_empty()
+            && let Ok(all) = wait(self.store.list(Some(&self.path)).try_collect())
+        {
+            objects = all;
+        }
+        let files = objects.into_iter().filter_map(|object| {
+            let name: Path = object.location.prefix_match(&self.path)?.collect();
+            (object.location != self.path).then(|| (name.into(), object.last_modified.into()))
+        });
+        Ok(files.collect())
     }
 }
 

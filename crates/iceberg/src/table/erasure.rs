@@ -86,20 +86,28 @@ impl TableWriter {
     }
 
     /// Returns the reason why deleted values stay in the storage for longer than the operator wants.
-    pub(crate) fn erasure_obstacle(&self) -> Option<&'static str> {
+    pub(crate) fn erasure_obstacle(&self) -> Option<String> {
         let age = self.contents.options.erasure_age?;
         if !self.state.has_deleted {
             None
         } else if !self.may_delete() {
-            Some("its property gc.enabled is false")
+            Some("its property gc.enabled is false".to_owned())
         } else if self.maintenance.is_cleanup_failing() {
-            Some("the storage does not let the sink list or delete files")
+            Some("the storage does not let the sink list or delete files".to_owned())
         } else if self.maintenance.references.has_left_files {
-            Some("another writer added files outside its location, which the server's log names")
+            Some(
+                "another writer added files outside its location, which the server's log names"
+                    .to_owned(),
+            )
+        } else if let Some(file) = self.maintenance.stray_file(age) {
+            Some(format!(
+                "another writer left files in its folder, such as {file:?}, which are unused \
+                 unless another table shares that folder"
+            ))
         } else if keeps_removed_files(self.metadata(), age, now_ms())
             && self.snapshots_to_expire().is_empty()
         {
-            Some("its snapshots, tags or branches are retained for longer")
+            Some("its snapshots, tags or branches are retained for longer".to_owned())
         } else {
             None
         }

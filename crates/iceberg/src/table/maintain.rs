@@ -1,7 +1,7 @@
 //! Runs a table's maintenance between its commits.
 
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use super::TableWriter;
 use super::commit::Outcome;
@@ -12,7 +12,7 @@ use crate::catalog::Commit;
 use crate::error::{Error, Result};
 use crate::format::{Properties, Update, now_ms};
 use crate::maintenance::{Activity, References, expired_refs, plan_expiry};
-use crate::storage::Listed;
+use crate::storage::{Depth, Listed, Location};
 
 /// The time without a commit after which a table can count as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -31,11 +31,19 @@ pub(super) struct Maintenance {
     is_searched: bool,
     pub(super) references: References,
     cleanup_failed: Option<Instant>,
+    /// The time of the last search for orphans.
+    searched: Option<SystemTime>,
 }
 
 impl Maintenance {
     pub(super) fn is_cleanup_failing(&self) -> bool {
         self.cleanup_failed.is_some()
+    }
+
+    /// Returns another writer's file that was unreferenced and older than `age` at the last search.
+    pub(super) fn stray_file(&self, age: Duration) -> Option<&str> {
+        let file = self.references.stray.as_ref()?;
+        (self.searched?.duration_since(file.modified).ok()? >= age).then_some(&file.location)
     }
 
     pub(super) fn note_commit(&mut self) {
@@ -52,6 +60,7 @@ impl TableWriter {
         if self.has_changes {
             return Ok(());
         }
+        self.renew_search()?;
         // Only a writer that has committed may delete files, and the table may never change again.
         if self.maintenance.last_commit.is_none()
             && (self.expiry_frees_files()
@@ -74,6 +83,24 @@ impl TableWriter {
         self.expire_snapshots().map_err(|error| self.explain(error))?;
         self.record_known_files()?;
         self.remove_orphans()
+    }
+
+    /// Makes a search due while other writers' files remain, which may be committed or deleted by now.
+    fn renew_search(&mut self) -> Result<()> {
+        let Maintenance { references, searched, .. } = &self.maintenance;
+        let is_older = |time: SystemTime, age: Duration| time.elapsed().is_ok_and(|own| own >= age);
+        if let Some((age, searched)) = self.contents.options.erasure_age.zip(*searched)
+            && self.state.has_deleted
+            && (references.has_left_files
+                || references.stray.as_ref().is_some_and(|file| is_older(file.modified, age)))
+            && is_older(searched, age.clamp(IDLE_AFTER, CLEANUP_PAUSE))
+        {
+            self.refresh()?;
+            self.maintenance.searched = Some(SystemTime::now());
+            self.maintenance.known_snapshots = None;
+            self.maintenance.is_searched = false;
+        }
+        Ok(())
     }
 
     /// Prepares for another engine's expiry. Tables that only this sink writes need no I/O for it.
@@ -248,8 +275,18 @@ impl TableWriter {
     }
 
     fn list_files(&self) -> Result<Vec<Listed>> {
-        let Contents { storage, names, .. } = &self.contents;
-        Ok([storage.list(&names.data_folder)?, storage.list(&names.metadata_folder)?].concat())
+        let names = &self.contents.names;
+        Ok([self.list(&names.data_folder)?, self.list(&names.metadata_folder)?].concat())
+    }
+
+    /// Other engines have a subfolder for each partition. Only an erasure needs their files.
+    fn list(&self, folder: &str) -> Result<Vec<Listed>> {
+        let Contents { storage, options, .. } = &self.contents;
+        match options.erasure_age.is_some() && Location::is_below(folder, &self.metadata().location)
+        {
+            true => storage.list_to(folder, Depth::Tree),
+            false => storage.list(folder),
+        }
     }
 
     fn find_orphans(&mut self, mut listed: Vec<Listed>) -> Result<Vec<String>> {
@@ -257,10 +294,11 @@ impl TableWriter {
         for kind in ["data", "metadata"] {
             let default = self.metadata().path(kind);
             if default != self.metadata().folder(kind) {
-                listed.extend(self.contents.storage.list(&default).unwrap_or_default());
+                listed.extend(self.list(&default).unwrap_or_default());
             }
         }
         self.check_files_exist(&listed)?;
+        self.maintenance.searched = Some(SystemTime::now());
         let Contents { storage, names, files, .. } = &self.contents;
         let keys = self.state.confirmed_keys.iter().flatten().map(|run| &run.path);
         let drafted = files.data.values().map(|file| &file.path).chain(&self.state.draft);

@@ -211,6 +211,38 @@ fn erasure_removes_the_files_that_another_engine_expires_without_deleting() {
 }
 
 #[test]
+fn erasure_reports_the_files_that_another_engine_expired_while_the_sink_was_stopped() {
+    let lake = Lake::with_key(&[1]);
+    lake.write([row(1, "secret")]);
+    lake.compact_outside();
+    lake.compact_outside();
+    lake.edit_metadata(|metadata| {
+        let current = metadata["current-snapshot-id"].clone();
+        metadata["snapshots"].as_array_mut().unwrap().retain(|it| it["snapshot-id"] == current);
+    });
+    let nested = lake.table().metadata.path("data/day=1/other.parquet");
+    lake.storage().write(&nested, vec![0]).unwrap();
+    let mut writer = lake.open(erasing(&lake)).unwrap();
+    writer.delete(row(1, "")).unwrap();
+    commit(&mut writer);
+    let obstacle = |seconds| {
+        let erasure_age = Some(Duration::from_secs(seconds));
+        let mut writer = lake.open(TableOptions { erasure_age, ..lake.keeping(1) }).unwrap();
+        writer.maintain().unwrap();
+        writer.erasure_obstacle()
+    };
+    assert_eq!(obstacle(86_400), None);
+    let mut reported = Vec::new();
+    while let Some(cause) = obstacle(0) {
+        let path = cause.split('"').nth(1).unwrap();
+        lake.storage().delete(path).unwrap();
+        reported.push(path.to_owned());
+    }
+    assert!(reported.contains(&nested), "{reported:?}");
+    assert_eq!((lake.paths("data").len(), lake.rows().len()), (0, 0));
+}
+
+#[test]
 fn erasure_reports_a_file_outside_the_table_until_it_is_deleted() {
     let lake = Lake::with_key(&[1]);
     let shared = format!("{}2", lake.table().metadata.location);
