@@ -154,6 +154,9 @@ class Definitions(CutoverTest):
         self.replicate(source, target)
         self.assertEqual(target.run(f"{PLACES}; SELECT id FROM early").split(), ["late|11", "1"])
         self.assertEqual(dump(target), dump(source))
+        source.run("DROP TABLE early")
+        self.replicate(source, target)
+        self.assertEqual(dump(target), dump(source))
 
     def test_partitions_change_while_the_sink_is_stopped(self) -> None:
         source, target = self.begin(VISITS + "INSERT INTO visit VALUES (1), (11)")

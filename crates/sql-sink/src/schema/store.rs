@@ -162,11 +162,17 @@ impl Store<'_> {
         self.set_ledger(&ledger).await
     }
 
-    /// Records that a detached partition is Highwater's, if its partitioned table `root` is.
-    pub(crate) async fn inherit(&mut self, root: &TableName, table: &TableName) -> Result<()> {
+    /// Records that a detached partition is Highwater's, if its partitioned table `root` is. The
+    /// record is stored under the name `recorded`.
+    pub(crate) async fn inherit(
+        &mut self,
+        root: &TableName,
+        table: &TableName,
+        recorded: &TableName,
+    ) -> Result<()> {
         let Some(created) = self.created(root).await? else { return Ok(()) };
         let (source, target) = (table.clone(), table.clone());
-        self.set_created(table, &Created { source, target, ..created }).await
+        self.set_created(recorded, &Created { source, target, ..created }).await
     }
 
     /// Records that the sink has emptied a PostgreSQL copy, and no longer writes it.

@@ -279,12 +279,20 @@ impl Applier {
             return Ok(());
         };
         let name = identity.root.as_ref().map_or(&shape.table, |root| &root.table);
+        // A tracked partition's records move from its aside name, and replace those under its own.
+        let own = self.mapping(&identity.table_id).await?;
+        let is_tracked =
+            own.is_some_and(|own| own.member.is_some() || own.table == own.aside_name());
+        let recorded = match identity.root.is_none() && is_tracked {
+            true => Mapping::new(&identity.table_id, shape).aside_name(),
+            false => name.clone(),
+        };
         for sql in self.target.query(&departure(&root.name, name)).await?.concat() {
             if let Err(error) = self.alter(&sql).await {
                 return Err(self.not_altered(error, &sql));
             }
             let mut store = Store { target: &mut self.target, connector: &self.settings.connector };
-            store.inherit(&root.name, name).await?;
+            store.inherit(&root.name, name, &recorded).await?;
             self.follower.invalidate();
         }
         Ok(())
