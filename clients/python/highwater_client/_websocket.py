@@ -43,11 +43,20 @@ def _messages(socket: ClientConnection, silence: float) -> Iterator[bytes]:
                 pong = socket.ping()  # the heartbeat interval may be longer than the timeout
 
 
+class _AsyncConnection(async_client.ClientConnection):
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        # The library would report a rejected certificate as a missing response, which is retried.
+        if isinstance(exc, ssl.SSLError) and self.response is None:
+            self.protocol.handshake_exc = exc
+
+
 @asynccontextmanager
 async def connected_async(options: Options, begin: str) -> AsyncIterator[Callable[[], Awaitable[bytes]]]:
     """Connects and yields a function that receives the next message."""
     with _classified():
-        socket = await async_client.connect(_url(options, begin), **_settings(options))
+        url = _url(options, begin)
+        socket = await async_client.connect(url, create_connection=_AsyncConnection, **_settings(options))
     try:
         yield lambda: _receive(socket, options.silence)
     finally:
