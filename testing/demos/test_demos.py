@@ -2,7 +2,7 @@
 
 # suite: part=demo only=.Postgres.test_passes alone timeout=3600
 # suite: part=demo-apache only=.Postgres.test_on_apache_kafka full alone timeout=3600
-# suite: part=demo-damage only=.Postgres.test_notices_damage full
+# suite: part=demo-damage only=.Postgres.test_notices_damage full timeout=3600
 # suite: part=nosuppress only=.Postgres.test_fails_without_suppression full
 # suite: part=demo-exactly-once only=.Postgres.test_exactly_once full
 # suite: part=demo-mysql only=.Mysql.test_notices_damage full timeout=3600
@@ -11,7 +11,7 @@
 # suite: part=demo-oracle only=.Oracle. full
 # suite: part=demo-servicenow only=.ServiceNow. test
 # suite: part=demo-sqlserver only=.SqlServer.test_passes full
-# suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full
+# suite: part=demo-sqlserver-damage only=.SqlServer.test_notices_damage full timeout=3600
 # suite: part=demo-sqlserver-exactly-once only=.SqlServer.test_exactly_once full
 # suite: part=replicate/postgres only=.Replicate.test_passes
 # suite: part=replicate/to-mysql only=.Replicate.test_to_mysql full

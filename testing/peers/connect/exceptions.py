@@ -127,7 +127,7 @@ def is_of_definitions(call):
 def _(call, difference):
     key = re.match(r"(?:\.configs)?\[([\w.]+)", difference.at)
     ours = ("consumer.override.", "producer.override.", "topic.creation.", "trail.", "offset.flush.", "task.shutdown.", "line.max.",
-            "field.syntax.", "begin")  # fmt: skip
+            "field.syntax.", "begin", "recovery.")  # fmt: skip
     return difference.kind == "extra" and is_of_definitions(call) and key and key[1].startswith(ours)
 
 

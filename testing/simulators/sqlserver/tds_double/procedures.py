@@ -252,7 +252,9 @@ def jdbc_columns(context: Context, name: str | None, owner: str | None) -> Resul
         for ordinal, column in enumerate(table.columns, 1):
             kind, (length, precision, scale) = column.type, dimensions(column.type)
             size = 36 if kind.name == "uniqueidentifier" else 2**31 - 1 if kind.size == MAX else precision or kind.size
-            has_scale = kind.family in ("number", "time") and kind.name not in ("bit", "real", "float")
+            if kind.name == "ntext":
+                size = 2**30 - 1
+            has_scale = kind.family in ("number", "time") and kind.name not in ("bit", "real", "float", "date")
             flags = ("YES" if flag else "NO" for flag in (column.is_nullable, column.is_identity, column.computed))
             rows.append((
                 context.database.name, table.schema, table.name, column.name, JDBC_TYPES.get(kind.name, -3),
