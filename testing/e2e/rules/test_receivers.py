@@ -89,6 +89,15 @@ class Receivers(ShopTest):
         migration = "DROP note; ALTER TABLE orders RENAME spare TO note"
         self.check_late_column("note", migration, "replaced another", affects_history=True)
 
+    def test_a_dropped_tested_column_is_reported(self):
+        self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
+        self.capture()
+        for mode in ("copy", "events"):
+            self.start(mode, {"http.rules": notes("a")})
+        self.sql("ALTER TABLE orders DROP note; INSERT INTO orders VALUES (2)")
+        for mode in ("copy", "events"):
+            self.reports(mode, "public.orders has lost a tested column")
+
     def test_a_copy_of_a_per_table_topic_warns(self):
         self.capture({"topic.routing": "table"})
         self.start("copy", {"topics": "shop.public.orders"})

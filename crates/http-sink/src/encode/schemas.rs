@@ -1,13 +1,13 @@
 //! Reads the table descriptions that rules, masks and typed values need.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
+use highwater_cdc::rules::{self, Aliases, DescribedTable, Lineage, Rules, TOMBSTONES, version_of};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
-use crate::settings::Settings;
+use crate::settings::{RULES, Settings};
 
 #[derive(PartialEq, Eq, Hash)]
 struct Lookup {
@@ -30,6 +30,26 @@ pub(super) struct Schemas {
 /// Returns the topic prefixes that the source of a trail or of a table's topic can have.
 fn prefixes(topic: &str) -> Vec<&str> {
     topic.match_indices('.').map(|(end, _)| &topic[..end]).chain([topic]).rev().collect()
+}
+
+/// Warns about the tables that have lost a tested column. `tables` are in the order of their versions.
+fn lost_columns(rules: &Rules, tables: &[DescribedTable]) -> Vec<String> {
+    let (mut most, mut lost) = (HashMap::new(), BTreeSet::new());
+    for DescribedTable { description, aliases } in tables {
+        let table = &description.table;
+        let count = rules.compared_columns(table, aliases).count();
+        let most = most.entry(table).or_insert(count);
+        *most = count.max(*most);
+        let is_sent = !description.identity.is_dropped && rules.selects_table(table, Some(aliases));
+        match is_sent && !description.columns.is_empty() && count < *most {
+            true => lost.insert(table),
+            false => lost.remove(table),
+        };
+    }
+    let warning = |table| {
+        format!("{table} has lost a tested column, so all its rows pass that test; correct {RULES}")
+    };
+    lost.into_iter().map(warning).collect()
 }
 
 impl Schemas {
@@ -123,6 +143,7 @@ impl Schemas {
             self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
             tables.retain(|table| !table.description.identity.is_displaced);
             tables.sort_by_key(|table| table.description.version);
+            self.warnings.extend(lost_columns(&self.settings.rules, &tables));
             self.newest =
                 tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
             break;

@@ -8,7 +8,8 @@ use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use highwater_cdc::rules::{LateColumns, fields::Problem};
+use highwater_cdc::rules::LateColumns;
+use highwater_cdc::rules::fields::Problem;
 use highwater_cdc::rules::{Rules, Warning};
 use serde_json::{Value, json};
 

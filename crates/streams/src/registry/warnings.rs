@@ -1,6 +1,7 @@
 //! Checks a stream's masks and rules against its tables and its source (rule U5 in
 //! `docs/reference/invariants.md`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +77,10 @@ impl Checker {
             && let Ok(Some(tables)) = schemas.tables_of(&resource.source()).await
         {
             let late = LateColumns::of(&tables);
-            let suspects = late.suspects(&resource.rules, creation.late_columns.as_ref());
+            // Only a trail can show that a rule of unknown age has met no earlier rows.
+            let assumed = (!resource.reads_trail()).then(BTreeSet::new);
+            let known = creation.late_columns.as_ref().or(assumed.as_ref());
+            let suspects = late.suspects(&resource.rules, known);
             if !suspects.is_empty() {
                 let trail = self.row_versions(resource, config).await;
                 found.extend(suspects.iter().filter_map(|it| it.warning(trail.as_deref())));
