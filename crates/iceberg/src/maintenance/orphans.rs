@@ -138,7 +138,7 @@ impl References {
         }
         let removed: HashSet<_> = recorded.iter().map(|path| name_hash(path)).collect();
         others.retain(|file| !removed.contains(&name_hash(&file.name)));
-        self.stray = oldest_stray(others, names, &metadata.location);
+        self.stray = oldest_stray(others, names);
         Ok([orphans, recorded].concat())
     }
 

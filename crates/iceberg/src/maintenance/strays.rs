@@ -4,17 +4,11 @@
 //! deleted values. It may also belong to a commit in progress, so it is only reported.
 
 use super::FileNames;
-use crate::storage::{Listed, Location};
+use crate::storage::Listed;
 
-/// Returns the oldest of the `unreferenced` files that can have values of the table at `location`.
-pub(super) fn oldest_stray(
-    mut unreferenced: Vec<Listed>,
-    names: &FileNames,
-    location: &str,
-) -> Option<Listed> {
-    unreferenced.retain(|file| {
-        names.is_foreign(&file.name) && Location::is_below(&file.location, location)
-    });
+/// Returns the oldest of the `unreferenced` files that can have values of the table.
+pub(super) fn oldest_stray(mut unreferenced: Vec<Listed>, names: &FileNames) -> Option<Listed> {
+    unreferenced.retain(|file| names.is_foreign(&file.name));
     let begins = |file: &Listed, prefix: &str| {
         file.name.rsplit('/').next().is_some_and(|name| name.starts_with(prefix))
     };

@@ -280,10 +280,13 @@ impl TableWriter {
     }
 
     /// Other engines have a subfolder for each partition. Only an erasure needs their files.
+    /// A folder outside the table can be a whole warehouse, so it is searched only while
+    /// a stray file is known, such as the manifest of an expired snapshot.
     fn list(&self, folder: &str) -> Result<Vec<Listed>> {
         let Contents { storage, options, .. } = &self.contents;
-        match options.erasure_age.is_some() && Location::is_below(folder, &self.metadata().location)
-        {
+        let is_suspect = self.maintenance.references.stray.is_some();
+        let is_own = Location::is_below(folder, &self.metadata().location);
+        match options.erasure_age.is_some() && (is_own || is_suspect) {
             true => storage.list_to(folder, Depth::Tree),
             false => storage.list(folder),
         }
