@@ -58,6 +58,10 @@ async fn a_table_that_is_exchanged_with_a_partition_is_stale() {
     let simulation = Simulation::at(SimulationSettings::seeded(3), 200);
     let start = simulation.scn().to_string();
     simulation.run(600);
+    // Mining waits at a DDL statement for as long as its transaction is open.
+    while simulation.open_now().iter().any(|open| open.changes > 0) {
+        simulation.step();
+    }
     let warnings = warnings(Arc::new(Exchanging(simulation)), &start).await;
     assert!(warnings.contains("SHOP.ORDERS is stale"), "{warnings}");
     assert_eq!(warnings.matches("is stale").count(), 1, "{warnings}");
