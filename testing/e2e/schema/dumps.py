@@ -35,7 +35,9 @@ def mysqldump(database: Schema) -> str:
     command = [str(Path(server.client).with_name("mysqldump")), "--no-defaults", f"--socket={server.folder}/socket"]
     command += ["--user=root", "--no-data", "--routines", "--set-gtid-purged=OFF"]
     command += [f"--ignore-table={database.table(name)}" for name in SINK_TABLES]
-    return subprocess.check_output([*command, database.name], text=True)
+    sql = subprocess.check_output([*command, database.name], text=True)
+    # MySQL prints a column's collation if the DDL named it, even if it is the table's default.
+    return re.sub(r" CHARACTER SET (\w+) COLLATE (\w+)\b(?=[^;]*DEFAULT CHARSET=\1 COLLATE=\2\b)", "", sql)
 
 
 def show_create(database: Schema) -> str:
