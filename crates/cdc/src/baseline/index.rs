@@ -6,8 +6,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_connector::Generation;
 
-use super::{Filter, RowVersions, is_baseline};
+use super::{Filter, is_baseline};
 use crate::decode::{ChangeEvent, Operation, hw_header};
+use crate::rules::RowVersions;
 use crate::schema::SchemaAction;
 
 /// The place at which a new consumer starts.

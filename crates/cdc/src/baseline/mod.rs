@@ -9,7 +9,6 @@
 
 mod filter;
 mod index;
-mod row_versions;
 mod source_tables;
 #[cfg(test)]
 mod tests;
@@ -18,11 +17,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_connector::ConnectorError;
 
-use crate::rules::SourceCatalog;
+use crate::rules::{RowVersions, SourceCatalog};
 
 pub use filter::Filter;
 pub use index::{SnapshotIndex, Start};
-pub use row_versions::RowVersions;
 pub use source_tables::{Ancestors, Missing, REPORT, ReadState, SourceTables, plan, request};
 
 /// The name of the header on a baseline's rows, marks and gaps.

@@ -9,8 +9,8 @@ use highwater_connector::{TableDescription, TableKey};
 
 use super::filter::{Filter, Rules, existing};
 use super::lineage::DescribedTable;
+use super::row_versions::RowVersions;
 use super::warning::Warning;
-use crate::baseline::RowVersions;
 
 /// The way in which a column got its name.
 #[derive(Clone, Copy, PartialEq, Eq)]

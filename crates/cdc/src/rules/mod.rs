@@ -17,6 +17,7 @@ mod masks;
 mod pattern;
 mod review;
 mod row_format;
+mod row_versions;
 mod tested_columns;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ pub use lineage::{Aliases, DescribedTable, Lineage, TOMBSTONES, version_of};
 pub use masks::{Mask, Masks};
 pub use review::Review;
 pub use row_format::RowFormat;
+pub use row_versions::RowVersions;
 pub use tested_columns::TestedColumns;
 pub use typed::{ANY_JSON, typed_json_type, typed_value};
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};

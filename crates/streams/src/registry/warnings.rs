@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_cdc::baseline::RowVersions;
-use highwater_cdc::rules::{LateColumns, OldValues, Review, SourceCatalog, Warning};
+use highwater_cdc::rules::{LateColumns, OldValues, Review, RowVersions, SourceCatalog, Warning};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

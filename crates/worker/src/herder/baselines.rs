@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{
-    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, RowVersions, SnapshotIndex,
-    SourceTables,
+    self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SnapshotIndex, SourceTables,
 };
 use highwater_cdc::repair::Repair;
-use highwater_cdc::rules::{CATALOG_REPORT, SourceCatalog};
+use highwater_cdc::rules::{CATALOG_REPORT, RowVersions, SourceCatalog};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::text::shell_word;
