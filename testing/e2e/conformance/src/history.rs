@@ -88,7 +88,11 @@ impl Statement {
             }
             Action::SetNull(column) => {
                 let column = *column.get(model.columns(table));
-                model.set_null(table, id, column)
+                // MySQL does not log an update that changes nothing.
+                match model.is_null(table, id, column) {
+                    true => model.update(table, id, column),
+                    false => model.set_null(table, id, column),
+                }
             }
             Action::ChangeKey(new) if !model.contains(table, *new) => {
                 model.change_key(table, id, *new)

@@ -41,6 +41,10 @@ impl Model {
         self.tables[table].rows.contains_key(&id)
     }
 
+    pub(crate) fn is_null(&self, table: &str, id: u32, column: &str) -> bool {
+        self.tables[table].rows[&id].get(column).is_none_or(Option::is_none)
+    }
+
     pub(crate) fn columns(&self, table: &str) -> &[&'static str] {
         &self.tables[table].columns
     }
