@@ -2,6 +2,7 @@
 
 # suite: part=verify only=default_level
 # suite: part=replicate-schema full
+# suite: part=replicate-schema-9.6 only=mysql_tables_are_equal mysql=9.6 full repeat
 
 import re
 import shutil

@@ -91,7 +91,8 @@ impl<'a> Runner<'a> {
         let name = literal(&format!("highwater schema {}", self.settings.connector));
         match self.settings.engine() {
             Engine::Postgres => format!("hashtextextended({name}, 0)"),
-            Engine::MySql => format!("SHA1(CONCAT(DATABASE(), {name}))"),
+            // A lock's name has at most 64 characters, and MySQL 9.6 has no built-in SHA1.
+            Engine::MySql => format!("SHA2(CONCAT(DATABASE(), {name}), 224)"),
         }
     }
 
