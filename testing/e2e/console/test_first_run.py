@@ -129,7 +129,7 @@ class NewConnector(ConsoleTest):
 
 class LostServer(ConsoleTest):
     def test_the_page_says_that_it_is_stale_and_then_recovers(self):
-        self.tolerated.append("net::ERR_(CONNECTION_|EMPTY_RESPONSE|CONTENT_LENGTH)")
+        self.tolerated.append("net::ERR_(SOCKET_|CONNECTION_|EMPTY_RESPONSE|CONTENT_LENGTH)")
         self.tolerate_status(503)
         self.server.create("lines", self.server.file_source("lines"))
         page = self.open("connectors/lines")
