@@ -11,6 +11,10 @@ use crate::format::TableMetadata;
 
 pub(super) const EXPIRED_SUFFIX: &str = ".expired.stats";
 
+pub(super) fn base_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
 /// Creates and recognises the names of one table's files.
 #[derive(Clone)]
 pub(crate) struct FileNames {
@@ -65,11 +69,18 @@ impl FileNames {
 
     /// Returns true if another engine created the file at `path`.
     pub(crate) fn is_foreign(&self, path: &str) -> bool {
-        path.rsplit('/').next().and_then(|name| self.epoch_of(name)).is_none()
+        self.epoch_of(base_name(path)).is_none()
     }
 
     /// Returns None for any name that a writer of this table has not created, including a copy's.
     pub(super) fn epoch_of(&self, name: &str) -> Option<u64> {
+        Self::table_and_epoch(name)
+            .filter(|(table, _)| *table == self.table)
+            .map(|(_, epoch)| epoch)
+    }
+
+    /// Another engine's manifest yields a random table.
+    pub(super) fn table_and_epoch(name: &str) -> Option<(u64, u64)> {
         let (epoch, id) = if let Some(rest) = name.strip_prefix("hw-") {
             let (epoch, rest) = rest.split_once('-')?;
             let (id, suffix) = rest.split_at_checked(Hyphenated::LENGTH)?;
@@ -86,7 +97,7 @@ impl FileNames {
             (epoch, id)
         };
         let (table, _) = Uuid::try_parse(id).ok()?.as_u64_pair();
-        epoch.parse().ok().filter(|_| table == self.table)
+        Some((table, epoch.parse().ok()?))
     }
 }
 

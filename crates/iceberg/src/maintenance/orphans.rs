@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use twox_hash::XxHash3_128;
 
 use super::FileNames;
-use super::names::EXPIRED_SUFFIX;
+use super::names::{EXPIRED_SUFFIX, base_name};
 use super::strays::oldest_stray;
 use crate::error::{Error, Result};
 use crate::format::{ManifestFile, Status, TableMetadata, decode_manifest, decode_manifest_list};
@@ -16,7 +16,7 @@ use crate::storage::{Listed, Location, Storage};
 
 /// Ignores the folder, which engines spell in different ways.
 fn name_hash(path: &str) -> u64 {
-    XxHash3_128::oneshot(path.rsplit('/').next().unwrap_or(path).as_bytes()) as u64
+    XxHash3_128::oneshot(base_name(path).as_bytes()) as u64
 }
 
 /// A cache of the files that each retained manifest list and manifest names, by name hash.

@@ -3,21 +3,23 @@
 //! An engine can write, replace and expire a file while the sink is stopped. Such a file may keep
 //! deleted values. It may also belong to a commit in progress, so it is only reported.
 
+use std::collections::HashSet;
+
 use super::FileNames;
+use super::names::base_name;
 use crate::storage::Listed;
 
 /// Returns the oldest of the `unreferenced` files that can have values of the table.
 pub(super) fn oldest_stray(mut unreferenced: Vec<Listed>, names: &FileNames) -> Option<Listed> {
     unreferenced.retain(|file| names.is_foreign(&file.name));
-    let begins = |file: &Listed, prefix: &str| {
-        file.name.rsplit('/').next().is_some_and(|name| name.starts_with(prefix))
-    };
-    // Another table of a sink can share the folder, and its manifests look like any engine's.
-    let is_sibling = |file: &Listed| begins(file, "hw-");
-    let is_shared = unreferenced.iter().any(is_sibling);
+    // Another table of a sink can share the folder. Its manifests alone look like any engine's.
+    let table_of = |file: &Listed| Some(FileNames::table_and_epoch(base_name(&file.name))?.0);
+    let of_sinks = unreferenced.iter().filter(|file| base_name(&file.name).starts_with("hw-"));
+    let siblings: HashSet<_> = of_sinks.filter_map(table_of).collect();
+    unreferenced.retain(|file| table_of(file).is_none_or(|table| !siblings.contains(&table)));
     let has_values = |file: &Listed| match file.name.rsplit('.').next() {
-        Some("parquet" | "orc") => !is_sibling(file),
-        Some("avro") => !is_shared && !begins(file, "snap-"),
+        Some("parquet" | "orc") => true,
+        Some("avro") => !base_name(&file.name).starts_with("snap-"),
         _ => false,
     };
     unreferenced.into_iter().filter(has_values).min_by_key(|file| file.modified)

@@ -108,8 +108,7 @@ impl LocalFile {
         let (mut files, mut prefixes) = (Vec::new(), vec![String::new()]);
         while let Some(prefix) = prefixes.pop() {
             let entries = match fs::read_dir(self.path.join(&prefix)) {
-                // Another writer's subfolder must not block the removal of the sink's own files.
-                Err(_) if !prefix.is_empty() => continue,
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 entries => entries?,
             };
             for entry in entries {

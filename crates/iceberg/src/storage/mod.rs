@@ -80,6 +80,10 @@ impl Storage {
         }
     }
 
+    pub(crate) fn allows(&self, location: &str) -> bool {
+        !matches!(self.resolve(location), Err(Error::Rejected(_) | Error::Connector(_)))
+    }
+
     /// Runs an operation on a location, and names the location in any error.
     fn at<T>(&self, location: &str, operation: impl FnOnce(Resolved) -> Result<T>) -> Result<T> {
         self.resolve(location).and_then(operation).map_err(|error| error.context(location))

@@ -163,12 +163,8 @@ impl Object {
     pub(super) fn files(&self, depth: Depth) -> Result<Vec<(String, SystemTime)>> {
         let listing = wait(self.store.list_with_delimiter(Some(&self.path)))?;
         let mut objects = listing.objects;
-        // Another writer's subfolder must not block the removal of the sink's own files.
-        if depth == Depth::Tree
-            && !listing.common_prefixes.is_empty()
-            && let Ok(all) = wait(self.store.list(Some(&self.path)).try_collect())
-        {
-            objects = all;
+        if depth == Depth::Tree && !listing.common_prefixes.is_empty() {
+            objects = wait(self.store.list(Some(&self.path)).try_collect())?;
         }
         let files = objects.into_iter().filter_map(|object| {
             let name: Path = object.location.prefix_match(&self.path)?.collect();

@@ -18,6 +18,8 @@ use crate::storage::{Depth, Listed, Location};
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// The pause after the storage has failed to list or delete files, which some services never allow.
 const CLEANUP_PAUSE: Duration = Duration::from_secs(300);
+/// The pause between searches that are expensive, or unlikely to find anything.
+const LONG_SEARCH_PAUSE: Duration = Duration::from_secs(3600);
 
 /// The state of a table's maintenance.
 #[derive(Default)]
@@ -31,19 +33,34 @@ pub(super) struct Maintenance {
     is_searched: bool,
     pub(super) references: References,
     cleanup_failed: Option<Instant>,
-    /// The time of the last search for orphans.
+    /// The time of the last search of all subfolders.
     searched: Option<SystemTime>,
+    /// Whether that search is still valid. A folder outside the table can be a whole warehouse,
+    /// which is too large to list at every expiry.
+    skips_outside_subfolders: bool,
+    /// Whether a listing has failed in or since that search.
+    has_unlisted_folder: bool,
 }
 
 impl Maintenance {
     pub(super) fn is_cleanup_failing(&self) -> bool {
-        self.cleanup_failed.is_some()
+        self.cleanup_failed.is_some() || self.has_unlisted_folder
     }
 
     /// Returns another writer's file that was unreferenced and older than `age` at the last search.
     pub(super) fn stray_file(&self, age: Duration) -> Option<&str> {
         let file = self.references.stray.as_ref()?;
         (self.searched?.duration_since(file.modified).ok()? >= age).then_some(&file.location)
+    }
+
+    /// Only a search of all subfolders can show that an earlier stray file is gone.
+    fn note_search(&mut self, earlier_stray: Option<Listed>) {
+        if std::mem::replace(&mut self.skips_outside_subfolders, true) {
+            let strays = earlier_stray.into_iter().chain(self.references.stray.take());
+            self.references.stray = strays.min_by_key(|file| file.modified);
+        } else {
+            self.searched = Some(SystemTime::now());
+        }
     }
 
     pub(super) fn note_commit(&mut self) {
@@ -85,20 +102,29 @@ impl TableWriter {
         self.remove_orphans()
     }
 
-    /// Makes a search due while other writers' files remain, which may be committed or deleted by now.
+    /// Makes a search due, and sooner while other writers' files remain, which may be committed or
+    /// deleted by now.
     fn renew_search(&mut self) -> Result<()> {
-        let Maintenance { references, searched, .. } = &self.maintenance;
+        let Maintenance { references, searched, has_unlisted_folder, .. } = &self.maintenance;
+        let Contents { options, names, .. } = &self.contents;
+        let Some((age, searched)) = options.erasure_age.zip(*searched) else { return Ok(()) };
         let is_older = |time: SystemTime, age: Duration| time.elapsed().is_ok_and(|own| own >= age);
-        if let Some((age, searched)) = self.contents.options.erasure_age.zip(*searched)
-            && self.state.has_deleted
-            && (references.has_left_files
-                || references.stray.as_ref().is_some_and(|file| is_older(file.modified, age)))
-            && is_older(searched, age.clamp(IDLE_AFTER, CLEANUP_PAUSE))
-        {
+        let warns = references.has_left_files
+            || *has_unlisted_folder
+            || references.stray.as_ref().is_some_and(|file| is_older(file.modified, age));
+        let pause = if !warns {
+            age.max(LONG_SEARCH_PAUSE)
+        } else if self.is_outside(&names.data_folder) || self.is_outside(&names.metadata_folder) {
+            age.clamp(IDLE_AFTER, LONG_SEARCH_PAUSE)
+        } else {
+            age.clamp(IDLE_AFTER, CLEANUP_PAUSE)
+        };
+        if self.state.has_deleted && is_older(searched, pause) {
             self.refresh()?;
             self.maintenance.searched = Some(SystemTime::now());
             self.maintenance.known_snapshots = None;
             self.maintenance.is_searched = false;
+            self.maintenance.skips_outside_subfolders = false;
         }
         Ok(())
     }
@@ -274,34 +300,45 @@ impl TableWriter {
         Ok(())
     }
 
-    fn list_files(&self) -> Result<Vec<Listed>> {
-        let names = &self.contents.names;
+    fn is_outside(&self, folder: &str) -> bool {
+        !Location::is_below(folder, &self.metadata().location)
+    }
+
+    fn list_files(&mut self) -> Result<Vec<Listed>> {
+        self.maintenance.has_unlisted_folder &= self.maintenance.skips_outside_subfolders;
+        let names = self.contents.names.clone();
         Ok([self.list(&names.data_folder)?, self.list(&names.metadata_folder)?].concat())
     }
 
     /// Other engines have a subfolder for each partition. Only an erasure needs their files.
-    /// A folder outside the table can be a whole warehouse, so it is searched only while
-    /// a stray file is known, such as the manifest of an expired snapshot.
-    fn list(&self, folder: &str) -> Result<Vec<Listed>> {
+    fn list(&mut self, folder: &str) -> Result<Vec<Listed>> {
         let Contents { storage, options, .. } = &self.contents;
-        let is_suspect = self.maintenance.references.stray.is_some();
-        let is_own = Location::is_below(folder, &self.metadata().location);
-        match options.erasure_age.is_some() && (is_own || is_suspect) {
-            true => storage.list_to(folder, Depth::Tree),
-            false => storage.list(folder),
+        let is_skipped = self.maintenance.skips_outside_subfolders && self.is_outside(folder);
+        if options.erasure_age.is_none() || !self.state.has_deleted || is_skipped {
+            return storage.list(folder);
         }
+        // Another writer's subfolder must not block the removal of the sink's own files.
+        storage.list_to(folder, Depth::Tree).or_else(|error| {
+            let listed = storage.list(folder)?;
+            tracing::warn!(table = %self.table.name, %error, "a subfolder could not be listed");
+            self.maintenance.has_unlisted_folder = true;
+            Ok(listed)
+        })
     }
 
     fn find_orphans(&mut self, mut listed: Vec<Listed>) -> Result<Vec<String>> {
         // Files from before `write.data.path` was set are in the default folder, if that is allowed.
         for kind in ["data", "metadata"] {
             let default = self.metadata().path(kind);
-            if default != self.metadata().folder(kind) {
-                listed.extend(self.list(&default).unwrap_or_default());
+            if default != self.metadata().folder(kind) && self.contents.storage.allows(&default) {
+                let files = self.list(&default);
+                self.maintenance.has_unlisted_folder |= files.is_err();
+                listed.extend(files.unwrap_or_default());
             }
         }
         self.check_files_exist(&listed)?;
-        self.maintenance.searched = Some(SystemTime::now());
+        self.maintenance.searched.get_or_insert_with(SystemTime::now);
+        let earlier_stray = self.maintenance.references.stray.clone();
         let Contents { storage, names, files, .. } = &self.contents;
         let keys = self.state.confirmed_keys.iter().flatten().map(|run| &run.path);
         let drafted = files.data.values().map(|file| &file.path).chain(&self.state.draft);
@@ -317,6 +354,10 @@ impl TableWriter {
             Err(error @ Error::NotFound(_)) => {
                 tracing::warn!(table = %self.table.name, %error, "orphan removal was postponed");
                 Ok(Vec::new())
+            }
+            Ok(found) if self.state.has_deleted => {
+                self.maintenance.note_search(earlier_stray);
+                Ok(found)
             }
             found => found,
         }

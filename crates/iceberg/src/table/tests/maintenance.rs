@@ -1,5 +1,6 @@
 //! The bounds that maintenance keeps, and the files that it must not touch.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
@@ -240,6 +241,58 @@ fn erasure_reports_the_files_that_another_engine_expired_while_the_sink_was_stop
     }
     assert!(reported.contains(&nested), "{reported:?}");
     assert_eq!((lake.paths("data").len(), lake.rows().len()), (0, 0));
+}
+
+/// Returns the obstacle after each of two deletes by a new writer.
+fn obstacles_after_deletes(lake: &Arc<Lake>) -> [Option<String>; 2] {
+    lake.write([row(1, "secret"), row(2, "secret")]);
+    let mut writer = lake.open(erasing(lake)).unwrap();
+    [1, 2].map(|id| {
+        writer.delete(row(id, "")).unwrap();
+        commit(&mut writer);
+        writer.maintain().unwrap();
+        writer.erasure_obstacle()
+    })
+}
+
+#[test]
+fn erasure_reports_other_engines_files_but_not_a_sibling_tables() {
+    let lake = Lake::with_key(&[1]);
+    let own = lake.table().metadata.location;
+    let (shared, sibling) = (format!("{own}2"), uuid::Uuid::nil());
+    lake.edit_metadata(|it| it["properties"]["write.data.path"] = shared.clone().into());
+    for path in
+        [format!("{shared}/hw-1-{sibling}.parquet"), format!("{own}/metadata/{sibling}-m1.avro")]
+    {
+        lake.storage().write(&path, vec![0]).unwrap();
+    }
+    assert_eq!(obstacles_after_deletes(&lake), [None, None]);
+    for stray in [format!("{shared}/day=1/a.parquet"), format!("{own}/metadata/a-m0.avro")] {
+        lake.storage().write(&stray, vec![0]).unwrap();
+        for obstacle in obstacles_after_deletes(&lake) {
+            assert!(obstacle.unwrap().contains(&stray));
+        }
+        lake.storage().delete(&stray).unwrap();
+    }
+}
+
+#[test]
+fn erasure_reports_a_subfolder_that_cannot_be_listed() {
+    let lake = Lake::with_key(&[1]);
+    let data = lake.table().metadata.path("data");
+    let data = std::path::Path::new(data.trim_start_matches("file://"));
+    // Permissions do not stop root, but a path beyond PATH_MAX does.
+    let (nested, parent) = (data.join("nested"), data.join("parent"));
+    std::fs::create_dir_all(&nested).unwrap();
+    for _ in 0..20 {
+        std::fs::create_dir(&parent).unwrap();
+        std::fs::rename(&nested, parent.join("a".repeat(250))).unwrap();
+        std::fs::rename(&parent, &nested).unwrap();
+    }
+    for obstacle in obstacles_after_deletes(&lake) {
+        assert!(obstacle.unwrap().contains("list or delete"));
+    }
+    assert_eq!(lake.paths("data").len(), 0);
 }
 
 #[test]
