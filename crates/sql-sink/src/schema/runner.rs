@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_connector::Retry;
+use sha1::{Digest as _, Sha1};
 
 use super::changes::Change;
 use super::model::{Omission, Reason};
@@ -87,21 +88,25 @@ impl<'a> Runner<'a> {
 
     /// Returns the name of the database lock that prevents two sessions from changing this
     /// connector's target tables at the same time.
-    fn lock_name(&self) -> String {
+    async fn lock_name(&mut self) -> Result<String> {
         let name = literal(&format!("highwater schema {}", self.settings.connector));
         match self.settings.engine() {
-            Engine::Postgres => format!("hashtextextended({name}, 0)"),
-            // A lock's name has at most 64 characters, and MySQL 9.6 has no built-in SHA1.
-            Engine::MySql => format!("SHA2(CONCAT(DATABASE(), {name}), 224)"),
+            Engine::Postgres => Ok(format!("hashtextextended({name}, 0)")),
+            // Every release must use the same name, and MySQL 9.6 has no built-in SHA1.
+            Engine::MySql => {
+                let rows = self.target.query(&format!("SELECT CONCAT(DATABASE(), {name})")).await?;
+                Ok(literal(&base16ct::lower::encode_string(&Sha1::digest(rows.concat().concat()))))
+            }
         }
     }
 
     /// Acquires the lock that serializes changes to the target's schema. Returns false if another
     /// session holds the lock and `waits` is false.
     pub(super) async fn lock(&mut self, waits: bool) -> Result<bool> {
+        let name = self.lock_name().await?;
         let sql = match self.settings.engine() {
-            Engine::Postgres => format!("SELECT pg_try_advisory_lock({})::int", self.lock_name()),
-            Engine::MySql => format!("SELECT GET_LOCK({}, 0)", self.lock_name()),
+            Engine::Postgres => format!("SELECT pg_try_advisory_lock({name})::int"),
+            Engine::MySql => format!("SELECT GET_LOCK({name}, 0)"),
         };
         while self.target.query(&sql).await?.concat() != ["1"] {
             if !waits {
@@ -118,7 +123,8 @@ impl<'a> Runner<'a> {
         } else {
             "RELEASE_LOCK"
         };
-        self.target.query(&format!("SELECT {function}({})", self.lock_name())).await.map(drop)
+        let name = self.lock_name().await?;
+        self.target.query(&format!("SELECT {function}({name})")).await.map(drop)
     }
 
     /// Runs a DDL statement. If the target rejects it, returns the target's error inside `Ok`.
