@@ -89,14 +89,30 @@ class Receivers(ShopTest):
         migration = "DROP note; ALTER TABLE orders RENAME spare TO note"
         self.check_late_column("note", migration, "replaced another", affects_history=True)
 
-    def test_a_dropped_tested_column_is_reported(self):
+    def test_a_late_column_of_a_detached_partition_is_reported(self):
+        self.sql("""CREATE TABLE sales (id int PRIMARY KEY) PARTITION BY RANGE (id);
+            CREATE TABLE part PARTITION OF sales DEFAULT; ALTER TABLE part REPLICA IDENTITY FULL;
+            ALTER TABLE sales REPLICA IDENTITY FULL; INSERT INTO sales VALUES (1)""")
+        self.capture()
+        self.start("copy", {"http.rules": notes("a").replace("orders", "part")})
+        self.sql("""ALTER TABLE sales DETACH PARTITION part; ALTER TABLE part ADD note text;
+            INSERT INTO part VALUES (2, 'a')""")
+        self.reports("copy", "the tested column note is new in public.part")
+
+    def check_dropped_column(self, migration, table):
         self.sql("ALTER TABLE orders REPLICA IDENTITY FULL")
         self.capture()
         for mode in ("copy", "events"):
             self.start(mode, {"http.rules": notes("a")})
-        self.sql("ALTER TABLE orders DROP note; INSERT INTO orders VALUES (2)")
+        self.sql(f"{migration}; INSERT INTO {table} VALUES (2)")
         for mode in ("copy", "events"):
-            self.reports(mode, "public.orders has lost a tested column")
+            self.reports(mode, f"without that column pass the test: public.{table}")
+
+    def test_a_dropped_tested_column_is_reported(self):
+        self.check_dropped_column("ALTER TABLE orders DROP note", "orders")
+
+    def test_a_dropped_tested_column_of_a_renamed_table_is_reported(self):
+        self.check_dropped_column("ALTER TABLE orders DROP note; ALTER TABLE orders RENAME TO sales", "sales")
 
     def test_a_copy_of_a_per_table_topic_warns(self):
         self.capture({"topic.routing": "table"})

@@ -77,8 +77,8 @@ pub struct LateColumn<'a> {
     table: &'a Table,
     name: &'a str,
     late: &'a LateName,
-    /// Whether the rule is known to be older than the column.
-    follows_rule: bool,
+    /// Whether the rule is older than the column, if that is known.
+    follows_rule: Option<bool>,
 }
 
 impl<'a> LateColumn<'a> {
@@ -102,7 +102,7 @@ impl<'a> LateColumn<'a> {
 
     /// Returns true if every reader of the earlier rows has selected them without this column.
     pub fn affects_all_readers(&self) -> bool {
-        self.follows_rule || self.late.origin == Origin::Replaced
+        self.follows_rule == Some(true) || self.late.origin == Origin::Replaced
     }
 
     /// Returns the table's name if its readers still have rows from before the column, or if
@@ -116,7 +116,7 @@ impl<'a> LateColumn<'a> {
     pub fn warning(&self, trail: Option<&RowVersions>) -> Option<Warning> {
         let remedy = match self.has_earlier_rows(trail) {
             Some(true) => "read the table again with highwater snapshot",
-            None if self.follows_rule => {
+            None if self.follows_rule.unwrap_or(trail.is_some()) => {
                 "unless they have reloaded the table since, start them over; a recreated stream \
                  has no such warning"
             }
@@ -171,7 +171,7 @@ impl LateColumns {
             for (number, filter) in rules.filters_of(&description.table, aliases) {
                 tested.extend(filter.value_columns().filter_map(|name| {
                     let late = table.names.get(name)?;
-                    Some(LateColumn { number, filter, table, name, late, follows_rule: false })
+                    Some(LateColumn { number, filter, table, name, late, follows_rule: None })
                 }));
             }
         }
@@ -192,9 +192,8 @@ impl LateColumns {
     ) -> Vec<LateColumn<'a>> {
         let mut tested = self.tested(rules);
         tested.retain_mut(|column| {
-            let is_known = known.map(|known| known.contains(&column.id()));
-            column.follows_rule = is_known == Some(false);
-            is_known != Some(true) || !column.is_implied()
+            column.follows_rule = known.map(|known| !known.contains(&column.id()));
+            column.follows_rule != Some(false) || !column.is_implied()
         });
         tested
     }
@@ -249,6 +248,8 @@ mod tests {
         assert_eq!(stale_and_warns(&trail), [false, false]);
         trail.note_gap();
         assert_eq!(stale_and_warns(&trail), [false, true]);
+        let of_unknown_age = late.suspects(&rules, None).remove(0);
+        assert!(of_unknown_age.warning(Some(&trail)).is_some());
     }
 
     #[test]

@@ -213,13 +213,14 @@ impl Rules {
     }
 
     /// Warns about the tables whose rows all pass a test, because they lack its column. If the
-    /// reader's `topics` are named after tables, only those tables count.
+    /// reader's `topics` are all named after tables, only those tables count.
     pub fn passing_tables(&self, tables: &[DescribedTable], topics: &[&str]) -> Vec<Warning> {
-        let has_topic = |table: &DescribedTable| {
-            let suffix = format!(".{}", table.description.table);
-            topics.iter().any(|topic| topic.ends_with(&suffix))
+        let is_topic_of = |topic: &str, table: &DescribedTable| {
+            topic.strip_suffix(&table.description.table).is_some_and(|rest| rest.ends_with('.'))
         };
-        let reads_all = !tables.iter().any(has_topic);
+        let has_topic = |table: &DescribedTable| topics.iter().any(|it| is_topic_of(it, table));
+        let has_table = |topic: &&str| tables.iter().any(|it| is_topic_of(topic, it));
+        let reads_all = topics.is_empty() || !topics.iter().all(has_table);
         let warning = |tested: &Tested<'_>| {
             let Tested { number, filter, name, .. } = tested;
             // A column that never existed has its own warning.

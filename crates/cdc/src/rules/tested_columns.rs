@@ -38,12 +38,6 @@ impl TestedColumns {
             }
         }
         let actions = change.schema_change().ok()??.actions;
-        // All columns get new ids with another partitioned table.
-        if actions.iter().any(|it| {
-            matches!(it, SchemaAction::PartitionAttached | SchemaAction::PartitionDetached { .. })
-        }) {
-            return None;
-        }
         let mut named = actions.into_iter().filter_map(|action| match action {
             SchemaAction::ColumnAdded { name, id, .. }
             | SchemaAction::ColumnRenamed { to: name, id, .. } => Some((name, id)),

@@ -226,6 +226,7 @@ fn a_test_warns_of_the_tables_that_are_read_and_lack_its_column() {
     let rules = rule("include", &filter);
     assert!(rules.passing_tables(&tables, &["shop"])[0].what.contains(": s.notes;"));
     assert_eq!(rules.passing_tables(&tables, &["shop.s.orders"]), []);
+    assert_eq!(rules.passing_tables(&tables, &["shop.s.orders", "rerouted"]).len(), 1);
     filter["objectNames"] = json!(["s.orders"]);
     assert_eq!(rule("include", &filter).passing_tables(&tables, &["shop"]), []);
 }

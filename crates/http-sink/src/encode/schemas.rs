@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use highwater_cdc::decode::{ChangeEvent, Operation};
-use highwater_cdc::rules::{self, Aliases, DescribedTable, Lineage, Rules, TOMBSTONES, version_of};
+use highwater_cdc::rules::{self, Aliases, Lineage, TOMBSTONES, version_of};
 use highwater_connector::{ConnectorError, OwnRecord, SideTopics, TableKey, schema_topic};
 
-use crate::settings::{RULES, Settings};
+use crate::settings::Settings;
 
 #[derive(PartialEq, Eq, Hash)]
 struct Lookup {
@@ -21,6 +21,8 @@ pub(super) struct Schemas {
     settings: Arc<Settings>,
     /// The descriptions of each source, by its topic prefix.
     lineages: BTreeMap<String, Lineage>,
+    /// The topics that the task has opened.
+    topics: BTreeSet<String>,
     cache: HashMap<Lookup, Option<Arc<Aliases>>>,
     pub(super) warnings: Vec<String>,
     /// The other names of each table's newest version.
@@ -32,31 +34,12 @@ fn prefixes(topic: &str) -> Vec<&str> {
     topic.match_indices('.').map(|(end, _)| &topic[..end]).chain([topic]).rev().collect()
 }
 
-/// Warns about the tables that have lost a tested column. `tables` are in the order of their versions.
-fn lost_columns(rules: &Rules, tables: &[DescribedTable]) -> Vec<String> {
-    let (mut most, mut lost) = (HashMap::new(), BTreeSet::new());
-    for DescribedTable { description, aliases } in tables {
-        let table = &description.table;
-        let count = rules.compared_columns(table, aliases).count();
-        let most = most.entry(table).or_insert(count);
-        *most = count.max(*most);
-        let is_sent = !description.identity.is_dropped && rules.selects_table(table, Some(aliases));
-        match is_sent && !description.columns.is_empty() && count < *most {
-            true => lost.insert(table),
-            false => lost.remove(table),
-        };
-    }
-    let warning = |table| {
-        format!("{table} has lost a tested column, so all its rows pass that test; correct {RULES}")
-    };
-    lost.into_iter().map(warning).collect()
-}
-
 impl Schemas {
     pub(super) fn new(settings: Arc<Settings>) -> Self {
         Self {
             settings,
             lineages: BTreeMap::new(),
+            topics: BTreeSet::new(),
             cache: HashMap::new(),
             warnings: Vec::new(),
             newest: HashMap::new(),
@@ -69,8 +52,11 @@ impl Schemas {
         topics: &dyn SideTopics,
     ) -> Result<(), ConnectorError> {
         let prefixes = prefixes(topic);
+        let is_new = self.topics.insert(topic.to_owned());
         if self.settings.needs_descriptions() && self.lineage(&prefixes).is_none() {
             self.load(&prefixes, topics).await?;
+        } else if is_new && self.settings.rules.tests_columns() {
+            self.review();
         }
         Ok(())
     }
@@ -138,16 +124,22 @@ impl Schemas {
             // A new description can give earlier versions another name.
             self.cache
                 .retain(|lookup, aliases| aliases.is_none() || lookup.table.table == TOMBSTONES);
-            let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
-            let warnings = rules::warnings(&self.settings.rules, &self.settings.masks, &tables);
-            self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
-            tables.retain(|table| !table.description.identity.is_displaced);
-            tables.sort_by_key(|table| table.description.version);
-            self.warnings.extend(lost_columns(&self.settings.rules, &tables));
-            self.newest =
-                tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
+            self.review();
             break;
         }
         Ok(())
+    }
+
+    fn review(&mut self) {
+        let Settings { rules, masks, .. } = &*self.settings;
+        let mut tables: Vec<_> = self.lineages.values().flat_map(Lineage::all).collect();
+        let topics: Vec<_> = self.topics.iter().map(String::as_str).collect();
+        let mut warnings = rules::warnings(rules, masks, &tables);
+        warnings.extend(rules.passing_tables(&tables, &topics));
+        self.warnings = warnings.into_iter().map(|warning| warning.what).collect();
+        tables.retain(|table| !table.description.identity.is_displaced);
+        tables.sort_by_key(|table| table.description.version);
+        self.newest =
+            tables.into_iter().map(|it| (it.description.table.clone(), it.aliases)).collect();
     }
 }

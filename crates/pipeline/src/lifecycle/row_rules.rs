@@ -105,11 +105,13 @@ impl Checks<'_> {
         // the source describes that column. If the source cannot do so now, the destination warns.
         if changes.source.before.is_some() {
             let described = Box::pin(barrier(self.context.api, &self.wanted.source.name));
-            if tokio::time::timeout(DESCRIPTION_TIMEOUT, described).await.is_err() {
-                self.context.api.operator().warn(
-                    "the source is behind, so a rule on a new column may first pass other rows",
-                );
-            }
+            let cause = match tokio::time::timeout(DESCRIPTION_TIMEOUT, described).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(error)) => error.what,
+                Err(_) => "the source is behind".to_owned(),
+            };
+            let warning = format!("a rule on a new column may first pass other rows: {cause}");
+            self.context.api.operator().warn(&warning);
         }
         Ok(())
     }
