@@ -678,6 +678,17 @@ pub trait SourceTask: Send {
     /// not confirm a position to the source that is not stored.
     async fn stop(&mut self);
 
+    /// Returns the topic of each described table under per-table routing, before any transform.
+    /// `tables` is the whole schema topic, which other tasks may also write. The default knows none.
+    fn table_topics(&self, _tables: &[TableDescription]) -> Vec<Arc<str>> {
+        Vec::new()
+    }
+
+    /// Returns true if the settings can give several tables one topic under per-table routing.
+    fn may_merge_tables(&self) -> bool {
+        false
+    }
+
     /// Returns the format of the task's column values, which the worker states in each `hw` header.
     /// The worker calls this once, before [`Self::start`]. The default states no format.
     fn value_format(&self) -> Option<ValueFormat> {

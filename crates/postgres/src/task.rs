@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use highwater_cdc::encode::value_format;
 use highwater_cdc::source::Status;
 use highwater_connector::{
-    ConnectorError, Fact, Hold, Position, SourceItem, SourceTask, StaleTable, Start, TaskStore,
-    ValueFormat,
+    ConnectorError, Fact, Hold, Position, SourceItem, SourceTask, StaleTable, Start,
+    TableDescription, TaskStore, ValueFormat,
 };
 use tokio::time::Instant;
 
@@ -252,6 +252,10 @@ impl SourceTask for PostgresTask {
 
     fn awaits_commit(&self) -> bool {
         matches!(&self.phase, Phase::Streaming(stream) if stream.awaits_commit())
+    }
+
+    fn table_topics(&self, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        self.settings.table_topics(&self.settings.table_prefix, tables)
     }
 
     fn value_format(&self) -> Option<ValueFormat> {

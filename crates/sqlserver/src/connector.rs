@@ -1,6 +1,7 @@
 //! The connector for SQL Server: its configuration, and its handling of operator requests.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use highwater_cdc::encode::Format;
@@ -10,7 +11,7 @@ use highwater_connector::definitions::{Definitions, Detail};
 use highwater_connector::rows::{ReadContext, RowReader};
 use highwater_connector::{
     Config, ConfigDef, ExactlyOnce, Finding, MovePlan, MoveTarget, OffsetChange, OffsetDecision,
-    Problem, SourceOffset, SourcePartition, Topics, UrlForm,
+    Problem, SourceOffset, SourcePartition, TableDescription, Topics, UrlForm,
 };
 
 use crate::error::Result;
@@ -114,6 +115,10 @@ impl DatabasePlugin for SqlServer {
 
     fn topics(config: &Config) -> Topics {
         settings::topics(config)
+    }
+
+    fn table_topics(settings: &Settings, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        settings.table_topics(tables)
     }
 
     fn tasks(properties: &Properties, config: &Config, max: u32) -> Vec<Properties> {

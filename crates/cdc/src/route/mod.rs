@@ -10,7 +10,8 @@ use highwater_connector::ColumnStates;
 use crate::change::{Change, Op, Row, SourceFields};
 use crate::encode::Encoder;
 pub use records::{RecordFactory, description_record, plain_record};
-pub use topics::{TopicError, TopicRegistry, TopicRule};
+pub(crate) use topics::default_topic;
+pub use topics::{TopicError, TopicRegistry, TopicRule, distinct_tables};
 
 /// The way in which change records are assigned to topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,6 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use highwater_connector::TableDescription;
+
 use crate::schema::SchemaHistory;
 
 /// The longest topic name that Kafka accepts.
@@ -85,7 +87,7 @@ impl TopicRegistry {
     /// `prefix.schema.table`. See [`Self::remember`].
     pub fn remember_all(&mut self, prefix: &str, history: &SchemaHistory) {
         for table in history.tables() {
-            self.remember(table, &format!("{prefix}.{}", unquoted(table)));
+            self.remember(table, &default_topic(prefix, table));
         }
     }
 
@@ -120,7 +122,7 @@ impl TopicRegistry {
         })
     }
 
-    fn valid_name(&self, wanted: &str) -> Arc<str> {
+    pub(crate) fn valid_name(&self, wanted: &str) -> Arc<str> {
         if self.escapes {
             return escaped(wanted).into();
         }
@@ -182,9 +184,20 @@ fn escaped(name: &str) -> String {
     name.encode_utf16().map(escape).collect()
 }
 
-/// Removes the quotes from the parts of a qualified name.
-fn unquoted(name: &str) -> String {
-    highwater_connector::name_parts(name).join(".")
+/// Returns the topic that a table wants by default, given its possibly quoted name.
+pub(crate) fn default_topic(prefix: &str, table: &str) -> String {
+    format!("{prefix}.{}", highwater_connector::name_parts(table).join("."))
+}
+
+/// Returns a description of each table of one database. A renamed or recreated table counts once.
+pub fn distinct_tables<'a>(
+    tables: impl IntoIterator<Item = &'a TableDescription>,
+) -> impl Iterator<Item = &'a TableDescription> {
+    let mut tables = Vec::from_iter(tables);
+    tables.sort_by_key(|it| it.identity.revision);
+    let by_id = tables.into_iter().map(|it| (it.identity.id.as_ref().unwrap_or(&it.table), it));
+    let by_name = by_id.collect::<HashMap<_, _>>().into_values().map(|it| (&it.table, it));
+    by_name.collect::<HashMap<_, _>>().into_values()
 }
 
 #[cfg(test)]
@@ -195,7 +208,7 @@ mod tests {
     fn a_qualified_name_loses_only_its_own_quotes() {
         for (schema, table) in [("a", "b"), ("a.b", "c"), ("\"", "x\"\"y."), ("", "\"a\"")] {
             let name = highwater_connector::qualified_name(schema, table);
-            assert_eq!(unquoted(&name), format!("{schema}.{table}"));
+            assert_eq!(default_topic("p", &name), format!("p.{schema}.{table}"));
         }
     }
 

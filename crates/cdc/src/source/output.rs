@@ -16,9 +16,7 @@ use super::{Name, Result, SourceSettings};
 use crate::debezium::side::{self, Notification};
 use crate::encode::{Encoder as _, Format};
 use crate::repair::{REMOVAL_HEADER, REMOVAL_STATEMENT, Repair};
-use crate::route::{
-    RecordFactory, Route, TopicRegistry, TopicRule, description_record, plain_record,
-};
+use crate::route::{RecordFactory, Route, TopicRegistry, description_record, plain_record};
 use crate::schema::{SchemaHistory, TableSchema};
 use crate::settings::{RECORD_LIMIT, raise_record_limit, state_topic};
 use crate::skip::RowId;
@@ -177,8 +175,7 @@ impl Output {
             Route::Trail
         };
         let history = SchemaHistory::new(stored);
-        let mut topics = TopicRegistry::new(TopicRule::Debezium, Vec::new())
-            .escaping(settings.options.escapes_topics);
+        let mut topics = settings.topic_registry();
         topics.server = Some(format.server.clone());
         topics.remember_all(&settings.table_prefix, &history);
         Self {

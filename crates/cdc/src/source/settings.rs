@@ -1,14 +1,18 @@
 //! The settings that mean the same in every database source.
 
+use std::sync::Arc;
+
 use highwater_connector::remedy::{Action, OffsetEdit, RESTART_CONNECTOR, insert_before};
 use highwater_connector::{
-    CONNECTOR_NAME, Config, ConnectorError, ErrorKind, Problem, RecordPath, patterns,
+    CONNECTOR_NAME, Config, ConnectorError, ErrorKind, Problem, RecordPath, TableDescription,
+    patterns,
 };
 
 use super::Result;
 use crate::debezium::Options;
 use crate::encode::ValueModes;
 use crate::filter::NameFilter;
+use crate::route::{TopicRegistry, TopicRule, default_topic, distinct_tables};
 use crate::settings::{self, ChangeHandling, RECORD_LIMIT, Skipped};
 
 /// The database-specific error codes and SQL validation that the shared source code uses.
@@ -195,6 +199,22 @@ impl SourceSettings {
         let plan = OffsetEdit::start_over().action();
         let step = Action::set("snapshot.mode", "initial");
         ConnectorError { remedy: insert_before(&error.remedy, &plan, &step), ..error }
+    }
+
+    pub(crate) fn topic_registry(&self) -> TopicRegistry {
+        TopicRegistry::new(TopicRule::Debezium, Vec::new()).escaping(self.options.escapes_topics)
+    }
+
+    /// Returns the per-table topics of one database, whose [`Self::table_prefix`] is `prefix`.
+    pub fn table_topics<'a>(
+        &self,
+        prefix: &str,
+        tables: impl IntoIterator<Item = &'a TableDescription>,
+    ) -> Vec<Arc<str>> {
+        let registry = self.topic_registry();
+        distinct_tables(tables)
+            .map(|it| registry.valid_name(&default_topic(prefix, &it.table)))
+            .collect()
     }
 }
 

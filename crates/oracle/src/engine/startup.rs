@@ -13,7 +13,7 @@ use super::migration::{Migrations, OnTableChange};
 use super::output::RecordOutput;
 use super::snapshot_reader::Snapshots;
 use super::{BATCH, Engine, EngineSettings, RecordPosition, Stopped};
-use crate::delivery::{Delivery, HeartbeatReason};
+use crate::delivery::{Delivery, HeartbeatReason, TopicNames};
 use crate::mining::first_start::FirstStart;
 use crate::mining::logs::topology::Topology;
 use crate::mining::reconnect::Backoff;
@@ -169,6 +169,10 @@ impl<O: RecordOutput> Engine<O> {
     /// topic.
     pub fn position(&self) -> SourceOffset {
         self.stored.write()
+    }
+
+    pub(crate) const fn topic_names(&self) -> &TopicNames {
+        &self.settings.output.topics
     }
 
     fn meet_captured(&mut self, position: &RecordPosition) -> Result<(), Stopped> {

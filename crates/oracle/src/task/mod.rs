@@ -12,15 +12,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::encode::value_format;
+use highwater_cdc::route::distinct_tables;
 use highwater_cdc::source::Status;
 use highwater_connector::{
     ConnectorError, Fact, Position, SourceItem, SourceOffset, SourceTask, StaleTable, Start,
-    TaskStore, ValueFormat,
+    TableDescription, TaskStore, ValueFormat,
 };
 use tokio::time::timeout;
 
+use crate::delivery::TopicNames;
 use crate::engine::{EngineProgress, Stopped};
 use crate::position::takeover;
+use crate::schema::LayoutVersion;
 use crate::session::Identity;
 use crate::session_factory::{self, Sessions};
 use crate::settings::Settings;
@@ -47,6 +50,8 @@ pub(crate) struct OracleTask {
     store: Option<Arc<dyn TaskStore>>,
     /// The database and incarnation to which the position belongs.
     identity: Option<Identity>,
+    /// Known after the start, because they depend on the database.
+    topic_names: Option<TopicNames>,
 }
 
 impl OracleTask {
@@ -58,6 +63,7 @@ impl OracleTask {
             action_query: None,
             store: None,
             identity: None,
+            topic_names: None,
         }
     }
 
@@ -176,7 +182,8 @@ impl SourceTask for OracleTask {
             |error| OracleError::again(format!("cannot start the engine thread: {error}")),
         )?;
         let engine = self.engine.insert(spawned);
-        let Some(position) = engine.opened().await else { return Err(self.ended().await) };
+        let Some((position, names)) = engine.opened().await else { return Err(self.ended().await) };
+        self.topic_names = Some(names);
         self.identity = identity_of(&position);
         // A restart before the first stored record would be a first start again, at a later SCN. It
         // would also find an added table described, and not read it.
@@ -225,6 +232,16 @@ impl SourceTask for OracleTask {
         if let Some(engine) = self.engine.take() {
             engine.end(self.settings.shutdown_timeout).await;
         }
+    }
+
+    fn table_topics(&self, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        let Some(mut names) = self.topic_names.clone() else { return Vec::new() };
+        let topic = |table| names.topic(&Arc::new(LayoutVersion::read(table).ok()?.table)).ok();
+        distinct_tables(tables).filter_map(topic).collect()
+    }
+
+    fn may_merge_tables(&self) -> bool {
+        self.settings.records.template.is_some()
     }
 
     fn value_format(&self) -> Option<ValueFormat> {

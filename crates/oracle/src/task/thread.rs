@@ -16,6 +16,7 @@ use super::barrier::{Barrier, BarrierCounters};
 use super::dictionary_builder::DictionaryBuilder;
 use super::side_topics::SideTopics;
 use super::vanished::{Checkpoint, Searches};
+use crate::delivery::TopicNames;
 use crate::engine::output::{Closed, RecordOutput};
 use crate::engine::{BATCH, Engine, EngineProgress, EngineStart, OnTableChange, Stopped, Turn};
 use crate::session_factory::{self, Sessions};
@@ -42,7 +43,7 @@ pub(crate) struct EngineThread {
     pub(super) returned: u64,
     checkpoints: mpsc::UnboundedReceiver<Checkpoint>,
     store: Arc<dyn TaskStore>,
-    opened: oneshot::Receiver<SourceOffset>,
+    opened: oneshot::Receiver<(SourceOffset, TopicNames)>,
     go: Option<oneshot::Sender<()>>,
     is_stopped: Arc<AtomicBool>,
     work: JoinHandle<Result<(), Stopped>>,
@@ -144,8 +145,8 @@ impl EngineThread {
         next
     }
 
-    /// Waits for the engine to open and returns its starting position, or `None` if opening failed.
-    pub(crate) async fn opened(&mut self) -> Option<SourceOffset> {
+    /// Waits for the engine's starting position and topic names. Returns `None` if opening failed.
+    pub(crate) async fn opened(&mut self) -> Option<(SourceOffset, TopicNames)> {
         (&mut self.opened).await.ok()
     }
 
@@ -234,7 +235,7 @@ struct ThreadContext {
     start: Start,
     topics: SideTopics,
     searches: Searches,
-    opening: oneshot::Sender<SourceOffset>,
+    opening: oneshot::Sender<(SourceOffset, TopicNames)>,
     gone: oneshot::Receiver<()>,
     said: watch::Sender<Option<EngineProgress>>,
 }
@@ -252,7 +253,8 @@ impl ThreadContext {
         if may_renumber && let Some(last) = self.topics.last_written()? {
             engine.note_last_written(last);
         }
-        if self.opening.send(engine.position()).is_err() || self.gone.blocking_recv().is_err() {
+        let opened = (engine.position(), engine.topic_names().clone());
+        if self.opening.send(opened).is_err() || self.gone.blocking_recv().is_err() {
             return Err(Closed.into());
         }
         engine.report_gap()?;

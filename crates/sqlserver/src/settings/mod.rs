@@ -4,6 +4,7 @@
 mod keys;
 pub(crate) mod url;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::debezium::{Options, SKIP_UNCHANGED};
@@ -11,7 +12,7 @@ use highwater_cdc::filter::{Engine, NameFilter, WorkTable};
 use highwater_cdc::schema::{ColumnSchema, LogicalType, new_id};
 use highwater_cdc::settings as shared;
 use highwater_cdc::source::{Dialect, Name as _, SourceSettings, name_filter};
-use highwater_connector::{Config, Problem, RECOVERY_POLICY, Topics};
+use highwater_connector::{Config, Problem, RECOVERY_POLICY, TableDescription, Topics};
 use jiff::tz::TimeZone;
 use tiberius::{AuthMethod, EncryptionLevel};
 
@@ -59,6 +60,8 @@ pub struct Settings {
     /// The start of this database's range of schema version numbers. It is added to each table's
     /// version, so that databases that share a schema topic do not collide.
     pub(crate) version_base: u32,
+    /// The databases of all readers of the connector.
+    all_databases: Vec<String>,
     pub(crate) tables: NameFilter,
     /// Whether the operator has confirmed that row-level security hides no row from the user.
     pub(crate) is_policy_exempt: bool,
@@ -91,11 +94,13 @@ impl Settings {
             0 => if_zero,
             size => usize::try_from(size).unwrap_or(usize::MAX),
         };
-        let has_several = config.list("database.names").len() > 1;
+        let all_databases: Vec<_> =
+            config.list("database.names").iter().map(ToString::to_string).collect();
         Ok(Self {
             source,
             login: login(config),
-            version_base: if has_several { version_base(database) } else { 0 },
+            version_base: if all_databases.len() > 1 { version_base(database) } else { 0 },
+            all_databases,
             tables,
             is_policy_exempt: config.flag(POLICY_EXEMPT),
             recovers: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
@@ -106,6 +111,16 @@ impl Settings {
             poll_interval: config.millis("poll.interval.ms"),
             stall_timeout: config.millis("capture.stall.timeout.ms"),
         })
+    }
+
+    /// Returns the topics of the described tables in all databases.
+    pub(crate) fn table_topics(&self, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        let topics = |database: &String| {
+            let base = if self.all_databases.len() > 1 { version_base(database) } else { 0 };
+            let own = tables.iter().filter(|it| (base..base + VERSIONS).contains(&it.version));
+            self.source.table_topics(&format!("{}.{database}", self.source.prefix), own)
+        };
+        self.all_databases.iter().flat_map(topics).collect()
     }
 
     /// Shortens the connect timeout to 10 s for serving an operator's request. The worker abandons

@@ -67,6 +67,14 @@ impl SourceTask for Redacting<Box<dyn SourceTask>> {
         self.inner.stop().await;
     }
 
+    fn table_topics(&self, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        self.inner.table_topics(tables)
+    }
+
+    fn may_merge_tables(&self) -> bool {
+        self.inner.may_merge_tables()
+    }
+
     fn value_format(&self) -> Option<ValueFormat> {
         self.inner.value_format()
     }

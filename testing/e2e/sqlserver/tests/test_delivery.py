@@ -91,6 +91,18 @@ class AnyServer(SourceTest):
         found = [(it.key["id"], it.op, it.value.get("after")) for it in self.connector.records(topic)]
         self.assertEqual(found, [(1, "r", {"id": 1}), (1, "d", None), (1, "", None), (2, "c", {"id": 2})])
 
+    def test_two_databases_on_a_compacted_topic_warn(self):
+        other, session = self.new_database()
+        session.run("INSERT INTO zz_marker VALUES (1)")
+        topic = f"{self.name}.merged"
+        self.cli("topic", "create", topic)
+        self.cli("topic", "set", topic, "cleanup.policy=compact")
+        router = {"transforms": "one", "transforms.one.type": "RegexRouter", "transforms.one.replacement": topic}
+        router["transforms.one.regex"] = r"\w+\.\w+\.dbo\.zz_marker"
+        self.create({"database.names": f"{self.name},{other}", "topic.routing": "table", **router})
+        status = partial(self.server.rest, "GET", f"/connectors/{self.name}/status")
+        self.connector.wait("it warns", lambda: f"topic {topic} is compacted" in str(status()))
+
     def test_several_databases_have_their_own_lanes_and_offsets(self):
         other, session = self.new_database()
         session.run("INSERT INTO zz_marker VALUES (1)")

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_connector::{
     ConnectorError, Fact, Position, SkippedRow, SourceItem, SourceOffset, SourceTask, StaleTable,
-    Start, TaskStore, ValueFormat,
+    Start, TableDescription, TaskStore, ValueFormat,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -172,6 +172,10 @@ impl<S: DatabaseSource> SourceTask for DatabaseTask<S> {
 
     async fn stop(&mut self) {
         self.phase = Phase::Closed;
+    }
+
+    fn table_topics(&self, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        S::table_topics(&self.settings, tables)
     }
 
     fn value_format(&self) -> Option<ValueFormat> {

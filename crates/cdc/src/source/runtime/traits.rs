@@ -211,6 +211,12 @@ pub trait DatabasePlugin: Sized + 'static {
         crate::settings::topics(config)
     }
 
+    /// See [`highwater_connector::SourceTask::table_topics`].
+    fn table_topics(settings: &Self::Settings, tables: &[TableDescription]) -> Vec<Arc<str>> {
+        let source: &SourceSettings = settings.as_ref();
+        source.table_topics(&source.table_prefix, tables)
+    }
+
     /// Divides the work into at most `max` tasks.
     fn tasks(properties: &Properties, _config: &Config, _max: u32) -> Vec<Properties> {
         vec![properties.clone()]

@@ -1,4 +1,4 @@
-//! Warns when transforms route several tables to one compacted topic.
+//! Warns when transforms or a topic template route several tables to one compacted topic.
 //!
 //! Compaction keeps one record per key, so a row of one table would replace that of another.
 
@@ -7,19 +7,25 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_connector::remedy::Action;
-use highwater_connector::{Routing, TableDescription};
+use highwater_connector::{Routing, SourceTask, TableDescription};
 use highwater_data::Value;
-use highwater_kafka::Admin;
-use highwater_transforms::{Chain, Record};
+use highwater_kafka::OffsetSpec;
+use highwater_transforms::Record;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, timeout};
 
+use crate::plan::{ConversionChain, SourcePipeline};
+use crate::storage::Cluster;
+use crate::task::schema_topic::table_descriptions;
 use crate::task::{SinkBaselines, topics};
 
 /// The time between two checks. An operator can turn compaction on at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The longest time for which a check delays the task's records.
+/// The time limit for reading the schema topic after it has changed.
+const DESCRIPTIONS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The longest time for which each other step of a check delays the task's records.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A record's topic and the size of its key, before or after the transforms.
@@ -60,66 +66,93 @@ impl Origins {
     }
 }
 
-/// Returns the topics that several of these tables share. A table may have written only in an
-/// earlier run.
-pub(super) fn shared_topics(
-    routing: &Routing,
-    chain: &Chain,
-    tables: &[TableDescription],
-) -> BTreeSet<String> {
-    let Routing::Tables(prefix) = routing else { return BTreeSet::new() };
-    // A renamed or recreated table counts once.
-    let by_id: BTreeMap<_, _> =
-        tables.iter().map(|it| (it.identity.id.as_ref().unwrap_or(&it.table), &it.table)).collect();
-    let names: BTreeSet<_> = by_id.into_values().collect();
-    let routed = names.into_iter().map(|name| chain.route(&format!("{prefix}.{name}")).to_string());
-    let mut seen = BTreeSet::new();
-    routed.filter(|topic| !seen.insert(topic.clone())).collect()
-}
-
 pub(crate) struct MergedTopics {
-    admin: Admin,
+    cluster: Cluster,
     herder: Option<Weak<dyn SinkBaselines>>,
+    /// The transforms, if they change topics.
+    rerouting: Option<Arc<ConversionChain>>,
+    /// The schema topic of a source with a topic for each table.
+    schema_topic: Option<String>,
     origins: Origins,
+    /// The topics that several described tables share. One of them may have written only in an
+    /// earlier run, or in another task.
     shared: BTreeSet<String>,
+    /// The end of the schema topic when `shared` was computed.
+    described_until: i64,
     checked: Instant,
     compacted: BTreeSet<Arc<str>>,
 }
 
 impl MergedTopics {
-    pub(super) fn new(
-        admin: Admin,
+    /// Returns `None` if each table keeps its own topic, or all have one by design.
+    pub(super) fn of(
+        pipeline: &SourcePipeline,
+        task: &dyn SourceTask,
+        cluster: &Cluster,
         herder: Option<Weak<dyn SinkBaselines>>,
-        shared: BTreeSet<String>,
-    ) -> Self {
-        Self {
-            admin,
+    ) -> Option<Self> {
+        let is_per_table = matches!(pipeline.topics.routing, Routing::Tables(_));
+        let rerouting = pipeline.conversion.clone().filter(|it| it.chain.rerouting().is_some());
+        (rerouting.is_some() || is_per_table && task.may_merge_tables()).then(|| Self {
+            cluster: cluster.clone(),
             herder,
+            rerouting,
+            schema_topic: pipeline.topics.schema.clone().filter(|_| is_per_table),
             origins: Origins::default(),
-            shared,
+            shared: BTreeSet::new(),
+            described_until: 0,
             checked: Instant::now(),
             compacted: BTreeSet::new(),
-        }
+        })
     }
 
     pub(super) fn note(&mut self, before: Route, transformed: &Record) {
         self.origins.note(before, Route::of(transformed));
     }
 
+    /// Returns all descriptions if there are new ones. After a failure, the next check tries again.
+    async fn new_descriptions(&mut self) -> Option<Vec<TableDescription>> {
+        let schema = self.schema_topic.as_ref()?;
+        let end = self.cluster.reader.list_offset(schema, 0, OffsetSpec::Latest);
+        let end = timeout(CHECK_TIMEOUT, end).await.ok()?.ok()??.offset;
+        if end == self.described_until {
+            return None;
+        }
+        let tables = table_descriptions(&self.cluster, schema);
+        let tables = timeout(DESCRIPTIONS_TIMEOUT, tables).await.ok()?.ok()?;
+        self.described_until = end;
+        Some(tables)
+    }
+
+    fn shared_among(&self, topics: &[Arc<str>]) -> BTreeSet<String> {
+        let routed = topics.iter().map(|topic| match &self.rerouting {
+            Some(conversion) => conversion.chain.route(topic).to_string(),
+            None => topic.to_string(),
+        });
+        let mut seen = BTreeSet::new();
+        routed.filter(|topic| !seen.insert(topic.clone())).collect()
+    }
+
     /// Reads the settings of the merged topics, if that is due. A failure keeps the last result.
-    pub(super) async fn check(&mut self, connector: &str) {
+    pub(super) async fn check(&mut self, connector: &str, task: &mut dyn SourceTask) {
         if self.checked.elapsed() < CHECK_INTERVAL {
             return;
         }
+        if let Some(tables) = self.new_descriptions().await {
+            self.shared = self.shared_among(&task.table_topics(&tables));
+        }
         let herder = self.herder.as_ref().and_then(Weak::upgrade);
         let foreign = herder.map(|it| it.topics_of_other_sources(connector)).unwrap_or_default();
-        let mut merged = self.origins.merged(&(&foreign | &self.shared));
+        let mut merged = match self.rerouting {
+            Some(_) => self.origins.merged(&(&foreign | &self.shared)),
+            None => self.shared.iter().map(|topic| topic.as_str().into()).collect(),
+        };
         self.compacted.retain(|topic| merged.contains(topic));
         // A check that times out must not always miss the same topics.
         merged.shuffle(&mut rand::rng());
         let read = async {
             for topic in merged {
-                match topics::facts(&self.admin, &topic).await {
+                match topics::facts(&self.cluster.admin, &topic).await {
                     Ok(facts) if facts.compacted => self.compacted.insert(topic),
                     Ok(_) => self.compacted.remove(&topic),
                     Err(_) => continue,
@@ -131,10 +164,14 @@ impl MergedTopics {
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.compacted.iter().map(|topic| {
+        let remedy = match self.rerouting {
+            Some(_) => "add the table to the key with ByLogicalTableRouter",
+            None => "give each table its own topic",
+        };
+        self.compacted.iter().map(move |topic| {
             format!(
                 "topic {topic} is compacted and receives several tables, so rows with equal keys \
-                 replace each other; add the table to the key with ByLogicalTableRouter, or run {}",
+                 replace each other; {remedy}, or run {}",
                 Action::set_topic(topic, "cleanup.policy", "delete")
             )
         })

@@ -363,7 +363,7 @@ impl Running {
         self.tell(position).await?;
         if self.unreported.is_due() {
             if let Some(merged) = &mut self.merged_topics {
-                Box::pin(merged.check(&self.name)).await;
+                Box::pin(merged.check(&self.name, &mut *self.task)).await;
             }
             self.report().await;
         }

@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::barrier::BarrierPhase;
 use super::convert::SourceConverter;
-use super::merged_topics::{MergedTopics, shared_topics};
+use super::merged_topics::MergedTopics;
 use super::poll_loop::{Running, Unreported};
 use super::record_writer::{Contract, OffsetSlot, RecordWriter};
 use super::row_skipper::RowSkipper;
@@ -223,11 +223,7 @@ async fn start(
     let task = pipeline.connector.task(&pipeline.config)?;
     let mut task = redacting_task::source(task, &pipeline.redactor);
     record_writer.lock().await.headers.value_format = task.value_format();
-    let rerouting = pipeline.conversion.as_ref().filter(|it| it.chain.rerouting().is_some());
-    let merged_topics = rerouting.map(|conversion| {
-        let shared = shared_topics(&pipeline.topics.routing, &conversion.chain, &tables);
-        MergedTopics::new(cluster.admin.clone(), baselines.get().cloned(), shared)
-    });
+    let merged_topics = MergedTopics::of(pipeline, &*task, cluster, baselines.get().cloned());
     let start = Start { offset: start_at.offset, generation: start_at.mark.generation, tables };
     if let Err(error) = task.start(start, store).await {
         task.stop().await;
