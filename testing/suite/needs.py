@@ -1,5 +1,6 @@
 """Provides the server releases and programs that tests declare, or skips the tests if that is impossible."""
 
+import os
 import shutil
 import threading
 
@@ -38,6 +39,8 @@ def environment(declaration: Declaration, result: Result) -> dict[str, str] | No
         if not (programs := install(result, POSTGRES_SCRIPT, "PostgreSQL", declaration.postgres)):
             return None
         variables["PG_BIN"] = programs
+        # The schema copy needs a pg_dump of that release.
+        variables["PATH"] = f"{programs}{os.pathsep}{os.environ['PATH']}"
     return variables
 
 

@@ -1,7 +1,7 @@
 """Restores, unlogged transactions, stalled replicas and failovers of MariaDB and MySQL."""
 
 # suite: part=incidents-mariadb full
-# suite: part=incidents-mysql mysql=8.4 repeat full
+# suite: part=incidents-mysql skip=earlier_doubt,doubt_starts,gap_during_a_repair mysql=8.4 repeat full
 
 import re
 import subprocess

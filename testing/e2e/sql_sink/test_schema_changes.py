@@ -234,7 +234,14 @@ class Postgres(Behaviour, SinkTest):
 class MySql(Behaviour, SinkTest):
     is_mysql = True
 
+    def set_on_mysql(self, *settings):
+        """MariaDB ignores these comments."""
+        self.administer("".join(f"/*!80000 SET GLOBAL {setting} */;" for setting in settings))
+
     def test_steps_that_a_crash_left_unrecorded(self):
+        # MySQL's GTIDs forbid the trigger's write to a MyISAM table.
+        self.set_on_mysql("gtid_mode=ON_PERMISSIVE", "gtid_mode=OFF_PERMISSIVE", "enforce_gtid_consistency=OFF")
+        self.addCleanup(self.set_on_mysql, "enforce_gtid_consistency=ON", "gtid_mode=ON_PERMISSIVE", "gtid_mode=ON")
         self.copy_of(TABLES + PAIR)
         self.stop()
         self.source(f"{SWAP_COLUMNS} INSERT INTO e VALUES (2, 'a', 'b'); {SWAP_TABLES}")
