@@ -56,7 +56,8 @@ def kill(child):
 def free_ports(count):
     """Ports of the loopback address that nobody listens on, and that stay so over the restarts of a server: they lie
     below those that the system gives out, and no other process gets them from here while this one lives."""
-    candidates = random.SystemRandom().sample(range(10_000, 19_000), 1_000)
+    # Browsers and Node's fetch refuse port 10080.
+    candidates = random.SystemRandom().sample(range(10_100, 19_000), 1_000)
     return list(itertools.islice(filter(reserve, candidates), count))
 
 
