@@ -60,7 +60,8 @@ impl<O: RecordOutput> Engine<O> {
         if let Some(entry) = self.buffer.settled(key)? {
             if entry.changes() > 1 {
                 let changes = || Ok(entry.surviving()?.filter(is_numbered));
-                plan = KeyOrder::plan(changes, &self.layouts, output.quoting)?;
+                let directory = &self.settings.buffer.spill_dir;
+                plan = KeyOrder::plan(changes, &self.layouts, output.quoting, directory)?;
             }
             if omits_deletes {
                 omitted = entry.surviving()?.filter(|change| !is_numbered(change)).count() as u64;

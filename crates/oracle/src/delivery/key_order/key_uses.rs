@@ -24,8 +24,13 @@ pub(super) enum Effect {
     Delete,
 }
 
+impl Effect {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Insert, Self::MoveIn, Self::Update, Self::MoveOut, Self::Delete];
+}
+
 /// A change's use of a key. It holds only hashes, because a transaction can exceed the memory.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct KeyUse {
     /// The hash of the table's name and the key's values.
     pub(super) key: [u64; 2],
@@ -43,7 +48,7 @@ pub(super) struct KeyUse {
 /// A ROWID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Location {
-    hash: NonZeroU64,
+    pub(super) hash: NonZeroU64,
     /// The data object number, which differs between the partitions of a table.
     pub(super) segment: u32,
 }
@@ -82,23 +87,23 @@ fn may_set_key(change: &Change, layouts: &Layouts) -> bool {
     version.is_ok_and(|version| version.key.columns.iter().any(is_named_twice))
 }
 
-/// Returns the uses of the keys of `tables`, and the number of all changes.
+/// Passes each use of a key of `tables` to `add`. Returns the number of all changes.
 pub(super) fn read(
     changes: impl Iterator<Item = Result<Change, OracleError>>,
     tables: &Tables,
     layouts: &Layouts,
     quoting: Quoting,
-) -> Result<(Vec<KeyUse>, u32), OracleError> {
-    let (mut uses, mut count) = (Vec::new(), 0);
+    mut add: impl FnMut(KeyUse) -> Result<(), OracleError>,
+) -> Result<u32, OracleError> {
+    let mut count = 0;
     for change in changes {
         let change = change?;
         if tables.contains(&change.table)
             && let Ok(version) = layouts.numbered(&change.table, change.table_version)
         {
             // Delivery reports a change that cannot be decoded.
-            uses.extend(
-                of_change(&change, count, version, quoting).into_iter().flatten().flatten(),
-            );
+            let uses = of_change(&change, count, version, quoting).unwrap_or_default();
+            uses.into_iter().flatten().try_for_each(&mut add)?;
         }
         count += 1;
         if count > u32::MAX / 2 {
@@ -108,7 +113,7 @@ pub(super) fn read(
             return Err(OracleError::new(Code::Decode, what, remedy));
         }
     }
-    Ok((uses, count))
+    Ok(count)
 }
 
 fn of_change(

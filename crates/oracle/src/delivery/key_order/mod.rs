@@ -9,17 +9,19 @@
 //! The order depends only on the transaction's changes, so a restart numbers them identically.
 
 mod key_uses;
+mod partitions;
 mod reordered;
 mod schedule;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::schema::{KeySource, Layouts};
 use crate::statement::Quoting;
 use crate::{Change, Committed, OracleError};
+use partitions::Partitions;
 use reordered::Reordered;
 use schedule::{Part, Step};
 
@@ -39,22 +41,28 @@ pub(crate) struct KeyPlan {
 }
 
 impl KeyOrder {
-    /// Plans the order of the changes that each call of `changes` returns.
+    /// Plans the order of the changes that each call of `changes` returns. Their keys may be written
+    /// to a temporary file in `directory`.
     ///
     /// # Errors
-    /// Fails if the changes cannot be read.
+    /// Fails if the changes cannot be read, or that file cannot be used.
     pub(crate) fn plan<I: Iterator<Item = Result<Change, OracleError>>>(
         changes: impl Fn() -> Result<I, OracleError>,
         layouts: &Layouts,
         quoting: Quoting,
+        directory: &Path,
     ) -> Result<KeyPlan, OracleError> {
         let tables = key_uses::tables_at_risk(changes()?, layouts)?;
         if tables.is_empty() {
             return Ok(KeyPlan::default());
         }
-        let (uses, count) = key_uses::read(changes()?, &tables, layouts, quoting)?;
+        let mut uses = Partitions::new(directory);
+        let count = key_uses::read(changes()?, &tables, layouts, quoting, |used| uses.push(used))?;
         let mut doubts = BTreeSet::new();
-        let order = schedule::steps(uses, count, &mut doubts).map(|steps| Self { steps, quoting });
+        let order = uses
+            .load_if(|partition| !schedule::order_keys(partition, &mut doubts).is_empty())?
+            .and_then(|uses| schedule::steps(uses, count, &mut doubts))
+            .map(|steps| Self { steps, quoting });
         let mut plan = KeyPlan { order, ..KeyPlan::default() };
         let Some(last) = doubts.last() else { return Ok(plan) };
         for (_, change) in (0..=*last).zip(changes()?).filter(|(index, _)| doubts.contains(index)) {

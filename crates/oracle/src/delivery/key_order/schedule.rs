@@ -35,6 +35,22 @@ pub(super) fn steps(
     count: u32,
     unproven: &mut BTreeSet<u32>,
 ) -> Option<Vec<Step>> {
+    let reordered = order_keys(&mut uses, unproven);
+    if reordered.is_empty() {
+        return None;
+    }
+    let schedule = Schedule::new(&uses, count);
+    drop(uses);
+    let steps = schedule.run(count);
+    if steps.is_none() {
+        unproven.extend(reordered);
+    }
+    steps
+}
+
+/// Sorts the uses by key, and then by row. Returns the first index of each key whose uses leave the
+/// order of the redo.
+pub(super) fn order_keys(uses: &mut [KeyUse], unproven: &mut BTreeSet<u32>) -> Vec<u32> {
     uses.sort_unstable_by_key(|it| (it.key, it.index));
     let mut reordered = Vec::new();
     for of_key in uses.chunk_by_mut(|one, other| one.key == other.key).filter(|it| it.len() > 1) {
@@ -46,16 +62,7 @@ pub(super) fn steps(
             reordered.push(first);
         }
     }
-    if reordered.is_empty() {
-        return None;
-    }
-    let schedule = Schedule::new(&uses, count);
-    drop(uses);
-    let steps = schedule.run(count);
-    if steps.is_none() {
-        unproven.extend(reordered);
-    }
-    steps
+    reordered
 }
 
 /// Sorts the uses of one key by row. Returns false if that order may lose a row or leave one behind.

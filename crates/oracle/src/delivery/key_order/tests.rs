@@ -33,9 +33,27 @@ fn moved(row: usize, from: usize, to: usize) -> Change {
     change(row, Some(from), Some(to))
 }
 
+fn plan(changes: &[Change]) -> KeyPlan {
+    let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
+    let read = || Ok(changes.iter().cloned().map(Ok));
+    KeyOrder::plan(read, &layouts, Quoting::Strict, &std::env::temp_dir()).unwrap()
+}
+
+/// Returns the steps of a plan that uses no file.
+fn steps_in_memory(changes: &[Change]) -> Option<Vec<Step>> {
+    let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
+    let read = || changes.iter().cloned().map(Ok);
+    let tables = key_uses::tables_at_risk(read(), &layouts).unwrap();
+    let mut uses = Vec::new();
+    let count = key_uses::read(read(), &tables, &layouts, Quoting::Strict, |used| {
+        uses.push(used);
+        Ok(())
+    });
+    schedule::steps(uses, count.unwrap(), &mut BTreeSet::new())
+}
+
 /// Returns the changes in the order of delivery, and the indexes of the inserts made from updates.
 fn ordered(changes: &[Change]) -> (Vec<Change>, BTreeSet<u64>) {
-    let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
     let mut committed = Committed {
         key: sample::KEY,
         commit: sample::at(0xf0),
@@ -45,8 +63,7 @@ fn ordered(changes: &[Change]) -> (Vec<Change>, BTreeSet<u64>) {
         count: changes.len() as u64,
         changes: Box::new(Vec::from(changes).into_iter().map(Ok)),
     };
-    let read = || Ok(changes.iter().cloned().map(Ok));
-    let order = KeyOrder::plan(read, &layouts, Quoting::Strict).unwrap().order;
+    let order = plan(changes).order;
     let inserts = order.map(|it| it.apply(&mut committed, std::env::temp_dir()));
     let changes: Vec<_> = committed.changes.map(Result::unwrap).collect();
     assert_eq!(changes.len() as u64, committed.count);
@@ -96,9 +113,7 @@ fn a_swap_deletes_and_inserts_one_row_before_later_changes() {
 
 #[test]
 fn a_swap_reports_both_halves_of_the_split_update() {
-    let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
-    let read = || Ok([moved(0, 0, 1), moved(1, 1, 0)].into_iter().map(Ok));
-    let order = KeyOrder::plan(read, &layouts, Quoting::Strict).unwrap().order.unwrap();
+    let order = plan(&[moved(0, 0, 1), moved(1, 1, 0)]).order.unwrap();
     assert_eq!(order.halves(), [0, 2].into());
 }
 
@@ -127,9 +142,7 @@ fn elsewhere(change: Change) -> Change {
 }
 
 fn is_proven(changes: &[Change]) -> bool {
-    let layouts = sample::layouts(vec![sample::version(&["ID", "NAME"])]);
-    let read = || Ok(changes.iter().cloned().map(Ok));
-    KeyOrder::plan(read, &layouts, Quoting::Strict).unwrap().unproven.is_empty()
+    plan(changes).unproven.is_empty()
 }
 
 #[test]
@@ -152,7 +165,11 @@ fn a_shift_across_partitions_is_proven_only_by_different_values() {
 
 #[test]
 fn a_row_that_passes_through_a_kept_key_is_reported() {
-    assert!(!is_proven(&[moved(0, 0, 0), change(5, None, Some(0)), change(5, Some(0), None)]));
+    let mut changes = vec![moved(0, 0, 0), change(5, None, Some(0)), change(5, Some(0), None)];
+    assert!(!is_proven(&changes));
+    // With these, the keys exceed the memory limit.
+    changes.extend((10..40).map(|row| change(row, None, Some(row))));
+    assert!(!is_proven(&changes));
 }
 
 proptest! {
@@ -176,5 +193,7 @@ proptest! {
         }
         let expected = last.iter().enumerate().map(|(row, key)| (key.to_string(), format!("r{row}")));
         prop_assert_eq!(applied(ROWS, &ordered(&changes).0), expected.collect::<BTreeMap<_, _>>());
+        // Stored positions count the steps, so the memory limit must not change them.
+        prop_assert_eq!(plan(&changes).order.map(|it| it.steps), steps_in_memory(&changes));
     }
 }

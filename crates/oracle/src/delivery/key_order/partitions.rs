@@ -1,0 +1,193 @@
+//! Holds a transaction's key uses. Those of a large transaction go to a temporary file, partitioned
+//! by key, so that they can be checked one partition at a time.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::num::{NonZeroU32, NonZeroU64};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use bytes::{Buf as _, BufMut as _};
+
+use super::key_uses::{Effect, KeyUse, Location};
+use crate::transaction::spill::reader::damaged;
+use crate::{Code, OracleError};
+
+/// Number of uses that stay in memory, which take 6 MiB.
+const MEMORY_USES: usize = if cfg!(test) { 8 } else { 1 << 17 };
+
+/// Uses of one partition that were written together.
+struct Block {
+    offset: u64,
+    length: usize,
+    checksum: u32,
+}
+
+pub(super) struct Partitions<'a> {
+    directory: &'a Path,
+    memory: Vec<KeyUse>,
+    file: Option<File>,
+    /// Number of bytes in `file`.
+    written: u64,
+    blocks: BTreeMap<u8, Vec<Block>>,
+}
+
+impl<'a> Partitions<'a> {
+    pub(super) fn new(directory: &'a Path) -> Self {
+        Self { directory, memory: Vec::new(), file: None, written: 0, blocks: BTreeMap::new() }
+    }
+
+    pub(super) fn push(&mut self, used: KeyUse) -> Result<(), OracleError> {
+        if self.memory.len() == MEMORY_USES {
+            self.spill().map_err(|error| self.unwritable(&error))?;
+        }
+        self.memory.push(used);
+        Ok(())
+    }
+
+    /// Returns all uses. If they exceed the memory limit, returns `None` unless `needs_all` is true
+    /// for a partition, which has every use of its keys.
+    pub(super) fn load_if(
+        mut self,
+        mut needs_all: impl FnMut(&mut [KeyUse]) -> bool,
+    ) -> Result<Option<Vec<KeyUse>>, OracleError> {
+        let failed = |error| damaged("the temporary file of its keys", error);
+        if self.file.is_some() {
+            self.spill().map_err(|error| self.unwritable(&error))?;
+        }
+        let Some(file) = &self.file else { return Ok(Some(self.memory)) };
+        for blocks in self.blocks.values() {
+            if needs_all(&mut read(file, blocks).map_err(failed)?) {
+                return read(file, self.blocks.values().flatten()).map(Some).map_err(failed);
+            }
+        }
+        Ok(None)
+    }
+
+    fn unwritable(&self, error: &io::Error) -> OracleError {
+        let place = self.directory.display();
+        OracleError::new(
+            Code::BufferExhausted,
+            format!("cannot write the keys of a transaction to {place}: {error}"),
+            "free up space on that volume, or set cdc.buffer.spill.dir to another volume",
+        )
+    }
+
+    fn spill(&mut self) -> io::Result<()> {
+        let file = self.file.take().map_or_else(|| tempfile::tempfile_in(self.directory), Ok)?;
+        let file = self.file.insert(file);
+        self.memory.sort_unstable_by_key(partition);
+        for uses in self.memory.chunk_by(|one, other| partition(one) == partition(other)) {
+            let mut bytes = Vec::new();
+            uses.iter().for_each(|used| encode(used, &mut bytes));
+            file.write_all_at(&bytes, self.written)?;
+            let checksum = crc_fast::crc32_iscsi(&bytes);
+            let block = Block { offset: self.written, length: bytes.len(), checksum };
+            self.blocks.entry(partition(&uses[0])).or_default().push(block);
+            self.written += bytes.len() as u64;
+        }
+        self.memory.clear();
+        Ok(())
+    }
+}
+
+fn partition(used: &KeyUse) -> u8 {
+    used.key[0] as u8
+}
+
+fn read<'a>(file: &File, blocks: impl IntoIterator<Item = &'a Block>) -> io::Result<Vec<KeyUse>> {
+    let mut uses = Vec::new();
+    for block in blocks {
+        let mut bytes = vec![0; block.length];
+        file.read_exact_at(&mut bytes, block.offset)?;
+        if crc_fast::crc32_iscsi(&bytes) != block.checksum {
+            return Err(io::Error::other("a checksum does not match"));
+        }
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            uses.push(decode(&mut rest)?);
+        }
+    }
+    Ok(uses)
+}
+
+fn encode(used: &KeyUse, bytes: &mut Vec<u8>) {
+    let KeyUse { key, index, effect, row, before, after } = *used;
+    bytes.put_u64(key[0]);
+    bytes.put_u64(key[1]);
+    bytes.put_u32(index);
+    bytes.put_u8(effect as u8);
+    bytes.put_u64(row.map_or(0, |row| row.hash.get()));
+    bytes.put_u32(row.map_or(0, |row| row.segment));
+    bytes.put_u32(before.map_or(0, NonZeroU32::get));
+    bytes.put_u32(after.map_or(0, NonZeroU32::get));
+}
+
+fn decode(bytes: &mut &[u8]) -> io::Result<KeyUse> {
+    let key = [bytes.try_get_u64()?, bytes.try_get_u64()?];
+    let index = bytes.try_get_u32()?;
+    let number = bytes.try_get_u8()?;
+    let effect = Effect::ALL.into_iter().find(|effect| *effect as u8 == number);
+    let (hash, segment) = (bytes.try_get_u64()?, bytes.try_get_u32()?);
+    Ok(KeyUse {
+        key,
+        index,
+        effect: effect.ok_or(io::ErrorKind::InvalidData)?,
+        row: NonZeroU64::new(hash).map(|hash| Location { hash, segment }),
+        before: NonZeroU32::new(bytes.try_get_u32()?),
+        after: NonZeroU32::new(bytes.try_get_u32()?),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns four uses for each of 25 keys.
+    fn uses() -> Vec<KeyUse> {
+        let used = |index: u32| KeyUse {
+            key: [u64::from(index % 25), u64::MAX],
+            index,
+            effect: Effect::ALL[index as usize % 5],
+            row: NonZeroU64::new(u64::from(index % 3)).map(|hash| Location { hash, segment: 9 }),
+            before: NonZeroU32::new(index % 4),
+            after: NonZeroU32::new(index % 7),
+        };
+        (0..100).map(used).collect()
+    }
+
+    fn filled(directory: &Path) -> Result<Partitions<'_>, OracleError> {
+        let mut partitions = Partitions::new(directory);
+        uses().into_iter().try_for_each(|used| partitions.push(used))?;
+        Ok(partitions)
+    }
+
+    #[test]
+    fn a_large_transaction_is_checked_one_partition_at_a_time() {
+        let mut sizes = Vec::new();
+        let loaded = filled(&std::env::temp_dir()).unwrap().load_if(|uses| {
+            sizes.push(uses.len());
+            false
+        });
+        assert_eq!((loaded.unwrap(), sizes), (None, vec![4; 25]));
+    }
+
+    #[test]
+    fn all_uses_are_loaded_unchanged_if_one_partition_needs_them() {
+        let loaded = filled(&std::env::temp_dir()).unwrap().load_if(|uses| uses[0].key[0] == 24);
+        let mut loaded = loaded.unwrap().unwrap();
+        loaded.sort_by_key(|used| used.index);
+        assert_eq!(loaded, uses());
+    }
+
+    #[test]
+    fn a_damaged_or_unwritable_file_is_an_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = filled(&directory.path().join("missing")).err().unwrap();
+        assert_eq!(error.code, Code::BufferExhausted);
+        let partitions = filled(directory.path()).unwrap();
+        partitions.file.as_ref().unwrap().write_all_at(&[1], 0).unwrap();
+        assert_eq!(partitions.load_if(|_| false).unwrap_err().code, Code::Corruption);
+    }
+}
