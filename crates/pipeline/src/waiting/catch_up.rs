@@ -1,6 +1,7 @@
 //! Waits for a pipeline to catch up. The source connector must first write all changes committed so
 //! far, and the sink must then apply them. Also used by `highwater verify`.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use highwater_api::build;
@@ -105,14 +106,27 @@ fn outdated_server() -> CommandError {
 /// Waits until the sink's target database has confirmed all records before offset `end` of the
 /// trail topic.
 pub(crate) async fn confirmed(api: &dyn Server, sink: &str, end: u64) -> Result<(), CommandError> {
-    while let Some(pause) = through_outage(async || next_poll(api, sink, end).await).await? {
+    confirmed_offset(api, sink, end).await.map(drop)
+}
+
+/// Waits like [`confirmed`], and returns the sink's offset that ended the wait.
+pub(super) async fn confirmed_offset(
+    api: &dyn Server,
+    sink: &str,
+    end: u64,
+) -> Result<u64, CommandError> {
+    let offset = loop {
+        let pause = match through_outage(async || next_poll(api, sink, end).await).await? {
+            ControlFlow::Continue(pause) => pause,
+            ControlFlow::Break(offset) => break offset,
+        };
         through_outage(async || no_stopped_table(api, sink).await).await?;
         tokio::time::sleep(pause).await;
-    }
+    };
     while through_outage(async || is_filling(api, sink).await).await? {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Ok(())
+    Ok(offset)
 }
 
 /// Fails if a table needs an operator. The sink runs on for its other tables, but confirms nothing.
@@ -132,26 +146,31 @@ async fn is_filling(api: &dyn Server, sink: &str) -> Result<bool, CommandError> 
     Ok(items(&status["tasks"]).iter().any(|task| task["highwater"]["facts"]["filling"].is_string()))
 }
 
-/// Returns the time after which to ask again, or `None` if the target has confirmed the records.
+/// Returns the time after which to ask again, or the sink's offset if the records are confirmed.
 async fn next_poll(
     api: &dyn Server,
     sink: &str,
     end: u64,
-) -> Result<Option<Duration>, CommandError> {
-    if sink_offset(api, sink).await?.unwrap_or(0) >= end {
-        return Ok(None);
+) -> Result<ControlFlow<u64, Duration>, CommandError> {
+    let offset = sink_offset(api, sink).await?.unwrap_or(0);
+    if offset >= end {
+        return Ok(ControlFlow::Break(offset));
     }
     let overview: ConnectorOverview = fetch(api, &own_path(sink, "/overview")).await?;
     let lag = overview.lag_records.and_then(|records| records.parse().ok());
     // The trail may end with a transaction marker, which the sink's offset does not pass. Counting
     // the remaining records is slow, so it is not done during a known backlog.
     match lag {
-        Some(1..SHORT_LAG) => return Ok(Some(SHORT_POLL_INTERVAL)),
-        Some(SHORT_LAG..) => return Ok(Some(POLL_INTERVAL)),
+        Some(1..SHORT_LAG) => return Ok(ControlFlow::Continue(SHORT_POLL_INTERVAL)),
+        Some(SHORT_LAG..) => return Ok(ControlFlow::Continue(POLL_INTERVAL)),
         Some(0) | None => {}
     }
     let trail = trail_end(api, sink).await?;
-    Ok((!trail.is_drained || trail.offset < end).then_some(POLL_INTERVAL))
+    if !trail.is_drained || trail.offset < end {
+        return Ok(ControlFlow::Continue(POLL_INTERVAL));
+    }
+    // The sink may have advanced since its offset was read.
+    Ok(ControlFlow::Break(offset.max(sink_offset(api, sink).await?.unwrap_or(0))))
 }
 
 /// The end offset of the trail topic that a sink reads, and whether the sink has reached it.

@@ -42,9 +42,10 @@ impl<'a> Goal<'a> {
         }
         loop {
             let end = self.trail_end(api, names).await?;
-            catch_up::confirmed(api, names.sink, end).await?;
+            let confirmed = catch_up::confirmed_offset(api, names.sink, end).await?;
             let state = loop {
-                match through_outage(async || self.target_state(api, names).await).await? {
+                let check = async || self.target_state(api, names, confirmed).await;
+                match through_outage(check).await? {
                     TargetState::Behind => tokio::time::sleep(POLL_INTERVAL).await,
                     state => break state,
                 }
@@ -99,6 +100,7 @@ impl<'a> Goal<'a> {
         &mut self,
         api: &dyn Server,
         names: Connectors<'_>,
+        confirmed: u64,
     ) -> Result<TargetState, CommandError> {
         // A session from before a long snapshot may have been closed as idle.
         let mut source = match &mut self.source {
@@ -106,6 +108,11 @@ impl<'a> Goal<'a> {
             None => None,
         };
         let offset = catch_up::sink_offset(api, names.sink).await?;
+        // A sink rewinds when it finds that its target has lost changes. The target then matches
+        // the sink's offset, although it lacks them.
+        if offset.unwrap_or(0) < confirmed {
+            return Ok(TargetState::Unsettled);
+        }
         self.copies.check(api, names, source.as_mut(), offset).await
     }
 }
@@ -170,4 +177,97 @@ fn incomplete(source: &str, table: &str, state: &SnapshotState, reason: &str) ->
             "fix the cause, then run highwater snapshot {source} {}",
             shell_word(table)
         ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::collections::VecDeque;
+
+    use async_trait::async_trait;
+    use highwater_control::operator::Operator;
+    use highwater_verify::Database;
+    use http::Method;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const END: u64 = 54;
+
+    /// A pipeline whose sink reports `offsets` one after another, and then the trail's end.
+    struct Pipeline {
+        offsets: RefCell<VecDeque<u64>>,
+        /// The target's checkpoint. It follows the sink once that has rewound to it.
+        checkpoint: Cell<u64>,
+        has_rewound: Cell<bool>,
+    }
+
+    #[async_trait(?Send)]
+    impl Server for Pipeline {
+        fn url(&self) -> &str {
+            "http://server.invalid"
+        }
+
+        fn operator(&self) -> &dyn Operator {
+            &()
+        }
+
+        async fn send(
+            &self,
+            _: Method,
+            path: &str,
+            _: Option<&Value>,
+        ) -> Result<Value, CommandError> {
+            let end = END.to_string();
+            Ok(match path.rsplit('/').next().unwrap() {
+                "offsets" => json!({ "offsets": [{ "offset": { "kafka_offset": self.next() } }] }),
+                "barrier" => {
+                    json!({ "state": "reached", "trail": "shop", "offset": end, "stale_tables": [] })
+                }
+                "snapshots" => json!({ "pending_requests": [], "tables": [] }),
+                "status" => json!({}),
+                _ => unreachable!("{path}"),
+            })
+        }
+    }
+
+    impl Pipeline {
+        fn next(&self) -> u64 {
+            let offset = self.offsets.borrow_mut().pop_front().unwrap_or(END);
+            if self.has_rewound.get() || offset == self.checkpoint.get() {
+                self.has_rewound.set(true);
+                self.checkpoint.set(offset);
+            }
+            offset
+        }
+    }
+
+    #[async_trait(?Send)]
+    impl TargetCheck for &Pipeline {
+        async fn check(
+            &mut self,
+            _: &dyn Server,
+            _: Connectors<'_>,
+            _: Option<&mut Database>,
+            offset: Option<u64>,
+        ) -> Result<TargetState, CommandError> {
+            let is_behind = Some(self.checkpoint.get()) < offset;
+            Ok(if is_behind { TargetState::Behind } else { TargetState::Complete })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_sink_that_rewinds_during_the_wait_has_not_caught_up() {
+        for (polls, checkpoint) in [(2, 0), (2, 20), (3, 0), (3, END - 1)] {
+            let offsets = std::iter::repeat_n(END, polls).chain([checkpoint]);
+            let pipeline = Pipeline {
+                offsets: RefCell::new(offsets.collect()),
+                checkpoint: Cell::new(checkpoint),
+                has_rewound: Cell::new(false),
+            };
+            let names = Connectors { source: "shop", sink: "shop-sink" };
+            let reached = Goal::new(None, Box::new(&pipeline)).reach(&pipeline, names).await;
+            assert_eq!((reached.unwrap(), pipeline.checkpoint.get()), (END, END));
+        }
+    }
 }
