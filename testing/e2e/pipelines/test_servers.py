@@ -34,4 +34,5 @@ class Servers(ShopTest):
         self.assertEqual(self.rows("orders"), "1|old order")
         self.server = servers[0]
         self.highwater("pipeline", "delete", "--yes")
-        self.assertEqual(self.traces(), [])
+        # Kafka's controller confirms a deletion before the broker's metadata shows it.
+        wait_until("the pipeline has left nothing behind", lambda: not self.traces())
