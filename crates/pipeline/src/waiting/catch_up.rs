@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use highwater_api::build;
-use highwater_api::moves::{Certainty, MovePlan, MoveRequest};
+use highwater_api::moves::{Certainty, MovePlan, MovePosition, MoveRequest};
 use highwater_api::overview::ConnectorOverview;
 use highwater_api::snapshots::{Barrier, BarrierRequest, BarrierState, StaleTable};
 use highwater_control::error::{CommandError, Exit};
@@ -169,8 +169,7 @@ async fn next_poll(
     if !trail.is_drained || trail.offset < end {
         return Ok(ControlFlow::Continue(POLL_INTERVAL));
     }
-    // The sink may have advanced since its offset was read.
-    Ok(ControlFlow::Break(offset.max(sink_offset(api, sink).await?.unwrap_or(0))))
+    Ok(ControlFlow::Break(trail.sink_offset))
 }
 
 /// The end offset of the trail topic that a sink reads, and whether the sink has reached it.
@@ -178,14 +177,19 @@ pub(crate) struct TrailEnd {
     pub(crate) offset: u64,
     /// Whether the sink has committed all records up to the end of the trail topic.
     is_drained: bool,
+    /// The offset from which `is_drained` was determined.
+    sink_offset: u64,
 }
 
 pub(crate) async fn trail_end(api: &dyn Server, sink: &str) -> Result<TrailEnd, CommandError> {
     // Planning a move changes nothing, and no record is later than this time.
     let target = build!(MoveRequest { to: "9000-01-01T00:00:00Z".to_owned() });
-    let MovePlan { to, skipped, .. } = post(api, &own_path(sink, "/offsets/plan"), &target).await?;
+    let MovePlan { from, to, skipped, .. } =
+        post(api, &own_path(sink, "/offsets/plan"), &target).await?;
+    let offset_of = |position: MovePosition| number(position.offset?.get("kafka_offset")?);
     Ok(TrailEnd {
-        offset: to.offset.and_then(|fields| number(fields.get("kafka_offset")?)).unwrap_or(0),
+        offset: offset_of(to).unwrap_or(0),
+        sink_offset: offset_of(from).unwrap_or(0),
         is_drained: skipped.records.as_deref() == Some("0")
             && skipped.certainty == Certainty::Exact,
     })

@@ -110,10 +110,14 @@ impl<'a> Goal<'a> {
         let offset = catch_up::sink_offset(api, names.sink).await?;
         // A sink rewinds when it finds that its target has lost changes. The target then matches
         // the sink's offset, although it lacks them.
-        if offset.unwrap_or(0) < confirmed {
+        let has_rewound = |offset: Option<u64>| offset.unwrap_or(0) < confirmed;
+        if has_rewound(offset) {
             return Ok(TargetState::Unsettled);
         }
-        self.copies.check(api, names, source.as_mut(), offset).await
+        let state = self.copies.check(api, names, source.as_mut(), offset).await?;
+        // The check can take seconds.
+        let offset = catch_up::sink_offset(api, names.sink).await?;
+        Ok(if has_rewound(offset) { TargetState::Unsettled } else { state })
     }
 }
 
@@ -181,8 +185,7 @@ fn incomplete(source: &str, table: &str, state: &SnapshotState, reason: &str) ->
 
 #[cfg(test)]
 mod tests {
-    use std::cell::{Cell, RefCell};
-    use std::collections::VecDeque;
+    use std::cell::Cell;
 
     use async_trait::async_trait;
     use highwater_control::operator::Operator;
@@ -194,12 +197,13 @@ mod tests {
 
     const END: u64 = 54;
 
-    /// A pipeline whose sink reports `offsets` one after another, and then the trail's end.
+    /// A pipeline whose sink rewinds to its target's checkpoint, and replays at the next barrier.
     struct Pipeline {
-        offsets: RefCell<VecDeque<u64>>,
-        /// The target's checkpoint. It follows the sink once that has rewound to it.
+        /// The number of times that the sink still reports the trail's end.
+        polls: Cell<u32>,
         checkpoint: Cell<u64>,
-        has_rewound: Cell<bool>,
+        /// Whether the check can read the checkpoint.
+        is_readable: bool,
     }
 
     #[async_trait(?Send)]
@@ -222,6 +226,9 @@ mod tests {
             Ok(match path.rsplit('/').next().unwrap() {
                 "offsets" => json!({ "offsets": [{ "offset": { "kafka_offset": self.next() } }] }),
                 "barrier" => {
+                    if self.polls.get() == 0 {
+                        self.checkpoint.set(END);
+                    }
                     json!({ "state": "reached", "trail": "shop", "offset": end, "stale_tables": [] })
                 }
                 "snapshots" => json!({ "pending_requests": [], "tables": [] }),
@@ -233,12 +240,8 @@ mod tests {
 
     impl Pipeline {
         fn next(&self) -> u64 {
-            let offset = self.offsets.borrow_mut().pop_front().unwrap_or(END);
-            if self.has_rewound.get() || offset == self.checkpoint.get() {
-                self.has_rewound.set(true);
-                self.checkpoint.set(offset);
-            }
-            offset
+            let polls = self.polls.replace(self.polls.get().saturating_sub(1));
+            if polls > 0 { END } else { self.checkpoint.get() }
         }
     }
 
@@ -251,21 +254,21 @@ mod tests {
             _: Option<&mut Database>,
             offset: Option<u64>,
         ) -> Result<TargetState, CommandError> {
-            let is_behind = Some(self.checkpoint.get()) < offset;
+            let is_behind = self.is_readable && Some(self.checkpoint.get()) < offset;
             Ok(if is_behind { TargetState::Behind } else { TargetState::Complete })
         }
     }
 
     #[tokio::test]
     async fn a_sink_that_rewinds_during_the_wait_has_not_caught_up() {
-        for (polls, checkpoint) in [(2, 0), (2, 20), (3, 0), (3, END - 1)] {
-            let offsets = std::iter::repeat_n(END, polls).chain([checkpoint]);
+        // The sink rewinds before the first check, between two checks, and during a check.
+        for (polls, checkpoint, is_readable) in [(2, 0, true), (4, END - 1, true), (3, 20, false)] {
             let pipeline = Pipeline {
-                offsets: RefCell::new(offsets.collect()),
+                polls: Cell::new(polls),
                 checkpoint: Cell::new(checkpoint),
-                has_rewound: Cell::new(false),
+                is_readable,
             };
-            let names = Connectors { source: "shop", sink: "shop-sink" };
+            let names = Connectors::new("shop", "shop-sink");
             let reached = Goal::new(None, Box::new(&pipeline)).reach(&pipeline, names).await;
             assert_eq!((reached.unwrap(), pipeline.checkpoint.get()), (END, END));
         }
