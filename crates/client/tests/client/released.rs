@@ -1,4 +1,4 @@
-//! Checks that the public API stays compatible with versions 0.1.0 and 0.2.0. This module uses
+//! Checks that the public API stays compatible with versions 0.1.0 to 0.4.0. This module uses
 //! every public item of those versions, and the check is that it compiles.
 //!
 //! Add the items of each new release. Do not edit or remove a line to make a change compile,
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use highwater_client::{
     Batch, Begin, Bounds, Cell, Change, Checkpoint, Consumer, Edge, Error, FileStore, Gap, Login,
-    Options, Refusal, Scope, Status, Store, Tls,
+    Options, Refusal, SchemaAction, SchemaChange, SchemaColumn, Scope, Status, Store, Tls,
 };
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -137,6 +137,35 @@ fn changes() {
 fn changes_since_0_2_0() {
     let _: fn(&Change) -> bool = Change::resets_table;
     let _: fn(&Change) -> bool = Change::is_upsert;
+}
+
+#[test]
+fn consumers_since_0_3_0() {
+    type Own = Consumer<OwnStore>;
+    let _: fn(Own, u32, u32) -> Own = Own::with_shard;
+    let _: fn() -> Begin = Begin::snapshot;
+    fields!(Status { history_incomplete: bool });
+}
+
+#[test]
+fn schema_changes_since_0_3_0() {
+    let _: fn(&Change) -> Option<SchemaChange> = Change::schema_change;
+    fields!(SchemaChange {
+        table: String,
+        table_id: Option<String>,
+        columns: Vec<SchemaColumn>,
+        actions: Vec<SchemaAction>,
+    });
+    fields!(SchemaColumn {
+        id: Option<String>,
+        name: String,
+        source_type: String,
+        nullable: bool,
+        key: bool,
+    });
+    fields!(SchemaAction { action: String, details: serde_json::Map<String, Value> });
+    implements!(SchemaChange, SchemaColumn, SchemaAction => Clone + Eq + Debug + Send + Sync);
+    implements!(SchemaChange, SchemaColumn, SchemaAction => DeserializeOwned);
 }
 
 #[test]
