@@ -1,9 +1,10 @@
-"""Checks that the public items of the crates, with their default features, are compatible with the last release.
+"""Checks that the public items of the crates, with their default features, are compatible with each of RELEASES.
 
     [P=CRATE] python3 -m testing.released.rust_api
 
-With P, only that crate and the crates that it uses are checked. Version numbers excuse no change. An item may move to
-another crate if its old path re-exports it. rustdoc/compare.py lists what is not compared.
+With P, only that crate and the crates that it uses are checked, against the releases that have the crate. Version
+numbers excuse no change. An item may move to another crate if its old path re-exports it. rustdoc/compare.py lists what
+is not compared.
 """
 
 # suite: part=released/rust-api full static timeout=3600
@@ -22,14 +23,17 @@ from testing.released.rustdoc.compare import breaks
 from testing.released.rustdoc.workspace import Workspace
 from testing.support.paths import REPOSITORY, target
 
-RELEASE = "0.3.0"
-COMMIT = "2b8f8e31"
+# The commit of each release.
+RELEASES = {
+    "0.3.0": "2b8f8e31",
+    "0.4.0": "a5811c58",
+}
 # Findings, as they are printed, that break no program. Give each a comment with the reason.
 COMPATIBLE: set[str] = set()
 
 RUSTDOC = Path(__file__).resolve().parent / "rustdoc/rustdoc.sh"
 TARGET = REPOSITORY / target()
-CACHE = TARGET / "rust-api" / COMMIT
+CACHE = TARGET / "rust-api"
 PROFILES = re.compile(r"^\[profile\..*\n(?:(?!\[).*\n)*", re.M)
 SHARED_FEATURES = f"""
 package = {{ name = "shared-features", edition = "2024" }}
@@ -54,28 +58,31 @@ def with_dependencies(packages: Iterable[str], graph: Mapping[str, set[str]]) ->
     return found
 
 
-def released_source() -> Path:
+def released_source(release: str) -> Path:
     """Unpacks the release, unless it is cached, and returns its folder."""
-    source = CACHE / "source"
+    commit = RELEASES[release]
+    source = CACHE / commit / "source"
     if source.exists():
         return source
-    archive = subprocess.run(["git", "archive", COMMIT], cwd=REPOSITORY, capture_output=True)
+
+    archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, capture_output=True)
     if archive.returncode:
         raise ValueError(
-            f"cannot read release {RELEASE} from Git ({archive.stderr.decode().strip()}); "
+            f"cannot read release {release} from Git ({archive.stderr.decode().strip()}); "
             "in a shallow clone, run: git fetch --unshallow"
         )
-    partial = CACHE / "partial"
+
+    partial = source.with_name("partial")
     partial.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", partial], input=archive.stdout, check=True)
     return partial.rename(source)
 
 
-def share_dependencies(source: Path) -> None:
+def share_dependencies(release: str, source: Path) -> None:
     """Gives the release the work tree's profiles, versions and features, so that no dependency is compiled twice."""
     manifest = source / "Cargo.toml"
-    # Both sides use one target folder, in which only the version distinguishes their own crates.
-    text = manifest.read_text().replace(f'\nversion = "{RELEASE}"', f'\nversion = "{RELEASE}-released"')
+    # All versions use one target folder, in which only the version distinguishes their own crates.
+    text = manifest.read_text().replace(f'\nversion = "{release}"', f'\nversion = "{release}-released"')
     manifest.write_text(PROFILES.sub("", text) + "".join(PROFILES.findall((REPOSITORY / "Cargo.toml").read_text())))
     shutil.copy(REPOSITORY / "Cargo.lock", source)
     package = source / "crates/shared-features"
@@ -108,12 +115,13 @@ def load(folder: Path, packages: set[str]) -> Workspace:
     return Workspace(json.loads(json_file(folder, package).read_bytes()) for package in sorted(packages))
 
 
-def released_api(source: Path, packages: set[str]) -> Workspace:
+def released_api(release: str, packages: set[str]) -> Workspace:
     """Returns the items of the release. They are cached for each compiler, because paths in `std` change."""
     compiler = subprocess.check_output(["rustdoc", "--version"], cwd=REPOSITORY, text=True).split()[1]
-    folder = CACHE / compiler
+    source = released_source(release)
+    folder = source.with_name(compiler)
     if missing := {package for package in packages if not json_file(folder, package).exists()}:
-        share_dependencies(source)
+        share_dependencies(release, source)
         document(source, missing, folder, "--package=shared-features")
     return load(folder, packages)
 
@@ -121,9 +129,34 @@ def released_api(source: Path, packages: set[str]) -> Workspace:
 def current_api(released_packages: set[str]) -> Workspace:
     """Returns the items of the work tree."""
     packages = with_dependencies(released_packages, libraries(REPOSITORY))
-    folder = CACHE.with_name("current")
+    folder = CACHE / "current"
     document(REPOSITORY, packages, folder, "--locked", "--package=highwater-workspace-hack")
     return load(folder, packages)
+
+
+def select_packages(crate: str) -> dict[str, set[str]]:
+    """Returns the packages to compare for each release that has the crate. An empty name selects all crates."""
+    graphs = {release: libraries(released_source(release)) for release in RELEASES}
+    selected = {}
+    for release, graph in graphs.items():
+        if packages := with_dependencies([crate, f"highwater-{crate}"] if crate else graph, graph):
+            selected[release] = packages
+
+    if not selected:
+        known = {package for graph in graphs.values() for package in graph}
+        raise ValueError(f"no release has a crate {crate}; the released crates are {', '.join(sorted(known))}")
+    return selected
+
+
+def check_release(release: str, packages: set[str], current: Workspace) -> bool:
+    """Prints the breaking changes since one release, and returns whether there are none."""
+    released = released_api(release, packages)
+    found = [line for line in breaks(released, current) if line not in COMPATIBLE]
+
+    for line in found:
+        print(f"FAILED: {line}")
+    print(f"{len(found)} breaking changes since {release}, in {len(released.exports)} items of {len(packages)} crates")
+    return not found
 
 
 def check(crate: str) -> bool:
@@ -131,17 +164,11 @@ def check(crate: str) -> bool:
     for tool in ("git", "tar", "cargo", "rustdoc"):
         if not shutil.which(tool):
             raise ValueError(f"{tool} is not installed, or not in PATH")
-    source = released_source()
-    graph = libraries(source)
-    packages = with_dependencies([crate, f"highwater-{crate}"] if crate else graph, graph)
-    if not packages:
-        raise ValueError(f"release {RELEASE} has no crate {crate}; it has {', '.join(sorted(graph))}")
-    released = released_api(source, packages)
-    found = [line for line in breaks(released, current_api(packages)) if line not in COMPATIBLE]
-    for line in found:
-        print(f"FAILED: {line}")
-    print(f"{len(found)} breaking changes since {RELEASE}, in {len(released.exports)} items of {len(packages)} crates")
-    return not found
+
+    selected = select_packages(crate)
+    current = current_api({package for packages in selected.values() for package in packages})
+    results = [check_release(release, packages, current) for release, packages in selected.items()]
+    return all(results)
 
 
 if __name__ == "__main__":
