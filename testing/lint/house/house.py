@@ -11,6 +11,7 @@ from pathlib import Path
 
 from testing.lint.house import comments
 from testing.lint.house import folders
+from testing.lint.house import internal_modules
 from testing.lint.house import message_searches
 from testing.lint.house.rust_source import functions
 from testing.support.paths import REPOSITORY
@@ -146,6 +147,7 @@ def findings():
     yield from names(sources)
     yield from folders.findings(sources)
     yield from comments.findings(sources)
+    yield from internal_modules.findings(sources)
     templates = {str(it.relative_to(REPOSITORY)): it.read_text() for it in CRATES.glob("*/templates/**/*.html")}
     yield from message_searches.findings(sources | templates, message_searches.listed())
     yield from measure("files", {p: len(t.splitlines()) for p, t in sources.items()}, MEDIAN_FILE, LONGEST_FILE)

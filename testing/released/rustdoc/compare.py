@@ -4,9 +4,11 @@ Signatures must stay equal, so a more general one is also reported. Not compared
 the rules of macros, the auto traits of `async fn` and `impl Trait` results, and the members of types without a public
 path. An alias counts as the type that it renames, although an alias cannot construct a tuple struct, and `use` cannot
 import a variant through it.
+
+A path through a `#[doc(hidden)] pub mod internal` is not public. All other hidden items are compared.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from testing.released.rustdoc.signatures import Printer
@@ -26,9 +28,11 @@ def breaks(released: Workspace, current: Workspace) -> list[str]:
     for path, item in reversed(released.types.items()):
         if path in current.types:
             old_names[item] = names[current.types[path]]
-    now = dict(facts(current, names))
+
+    now = dict(facts(current, names, current.trait_impls()))
+    promised_impls = (impl for impl in released.trait_impls() if not released.is_internal_impl(impl))
     found = set(new_requirements(released, current))
-    for subject, value in facts(released, old_names):
+    for subject, value in facts(released, old_names, promised_impls):
         if subject not in now:
             found.add(f"{subject}: removed")
         elif now[subject] != value:
@@ -60,8 +64,8 @@ def required(workspace: Workspace, trait: Item) -> set[str]:
     return {it.name for it in workspace.children(trait, trait.content["items"]) if not it.content[default[it.kind]]}
 
 
-def facts(workspace: Workspace, names: Mapping[Item, str]) -> Facts:
-    """Yields the facts about all public items."""
+def facts(workspace: Workspace, names: Mapping[Item, str], trait_impls: Iterable[Item]) -> Facts:
+    """Yields the facts about all public items, and about the given implementations."""
     for path, item in workspace.exports:
         if isinstance(item, str):
             yield f"{path} (re-export of {item})", ""
@@ -74,7 +78,7 @@ def facts(workspace: Workspace, names: Mapping[Item, str]) -> Facts:
             yield from item_facts(printer, path, item)
     for item, name in names.items():
         yield from type_facts(Printer(workspace, names, item.crate), name, item)
-    for impl in workspace.trait_impls():
+    for impl in trait_impls:
         yield from impl_facts(Printer(workspace, names, impl.crate), impl)
 
 

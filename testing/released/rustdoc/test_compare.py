@@ -16,6 +16,8 @@ from testing.support.paths import REPOSITORY
 STRUCT = "pub struct S { pub a: u8 }"
 METHOD = "impl S { pub fn new() -> Self { loop {} } }"
 USER = "pub fn f(_: S) {} pub trait T {} impl T for S {}"
+INTERNAL = "#[doc(hidden)] pub mod internal"
+OLD_NAME = "#[doc(hidden)] #[deprecated] pub type S = internal::S;"
 
 # The crate into which the later version moves items.
 LOWER = f"""
@@ -23,6 +25,7 @@ LOWER = f"""
     pub use private::S as Moved;
     pub mod whole {{ {STRUCT} pub fn f() {{}} }}
     pub struct Grown {{ pub a: u8, pub b: u8 }}
+    {INTERNAL} {{ pub struct Shared; }}
 """
 
 # The released code, the later code, and a part of the finding.
@@ -52,6 +55,26 @@ BREAKING = {
     "not_dyn": ("pub trait T {}", "pub trait T { fn f() {} }", "(use with dyn): removed"),
     "split": ("pub struct A; pub use A as B;", "pub struct A; pub struct B;", "B (struct): was"),
     "grown": (STRUCT, "pub use lower::Grown as S;", "was `{ a }`, is `{ a, b }`"),
+    "made_internal": (STRUCT, f"{INTERNAL} {{ {STRUCT} }}", "S (struct): removed"),
+    "internal_export": (
+        f"{INTERNAL} {{ #[derive(Clone)] {STRUCT} }} pub use internal::S;",
+        f"{INTERNAL} {{ {STRUCT} }} pub use internal::S;",
+        "Clone): removed",
+    ),
+    "internal_glob": (
+        f"{INTERNAL} {{ pub fn f() {{}} }} pub use internal::*;",
+        f"{INTERNAL} {{}} pub use internal::*;",
+        "internal_glob::f (function): removed",
+    ),
+    "internal_alias": (
+        f"{INTERNAL} {{ {STRUCT} {METHOD} }} {OLD_NAME}",
+        f"{INTERNAL} {{ {STRUCT} }} {OLD_NAME}",
+        "internal_alias::S::new (function): removed",
+    ),
+    "internal_method": (f"{STRUCT} {INTERNAL} {{ use super::S; {METHOD} }}", STRUCT, "S::new (function): removed"),
+    "private_internal": ("mod internal { pub fn f() {} } pub use internal::f;", "", "f (function): removed"),
+    "visible_internal": ("pub mod internal {}", f"{INTERNAL} {{}}", "internal (module): removed"),
+    "hidden_module": ("#[doc(hidden)] pub mod old {}", "", "old (module): removed"),
 }
 
 COMPATIBLE = {
@@ -69,6 +92,20 @@ COMPATIBLE = {
     "moved": (STRUCT + METHOD + USER, f"pub use lower::Moved as S; {USER}"),
     "moved_module": (f"pub mod m {{ {STRUCT} }}", "pub use lower::whole as m;"),
     "glob": (STRUCT + "pub fn f() {}", "pub use lower::whole::*;"),
+    "internal_removed": (f"{INTERNAL} {{ {STRUCT} {METHOD} {USER} pub mod deep {{ pub struct D; }} }}", ""),
+    "internal_list": (f"mod private {{ pub struct Listed; }} {INTERNAL} {{ pub use super::private::Listed; }}", ""),
+    "internal_trait": (f"{STRUCT} {INTERNAL} {{ pub trait I {{}} impl I for super::S {{}} }}", STRUCT),
+    "internal_argument": (
+        f"{STRUCT} {INTERNAL} {{ pub struct A; }} pub trait T<X> {{}} impl T<&internal::A> for S {{}}",
+        f"{STRUCT} pub trait T<X> {{}}",
+    ),
+    "still_exported": (STRUCT + METHOD + USER, f"{INTERNAL} {{ {STRUCT} {METHOD} {USER} }} pub use internal::*;"),
+    "still_aliased": (STRUCT + METHOD, f"{INTERNAL} {{ {STRUCT} {METHOD} }} {OLD_NAME}"),
+    "moved_internal": ("pub struct Shared;", "pub use lower::internal::Shared;"),
+    "also_internal": (
+        "mod private { pub struct P; } pub fn f(_: private::P) {}",
+        f"mod private {{ pub struct P; }} pub fn f(_: private::P) {{}} {INTERNAL} {{ pub use super::private::P; }}",
+    ),
 }
 
 

@@ -7,6 +7,7 @@ from typing import Any
 # The version of rustdoc's JSON in Rust 1.95. The rustdoc-types crate documents each version.
 FORMAT = 57
 TYPES = ("struct", "enum", "trait")
+HIDDEN = {"other": "#[doc(hidden)]"}
 
 Json = Any
 
@@ -14,6 +15,17 @@ Json = Any
 def tagged(value: Json) -> tuple[str, Json]:
     """Splits a serialized Rust enum into its variant's name and content."""
     return (value, None) if isinstance(value, str) else next(iter(value.items()))
+
+
+def named_paths(value: Json) -> Iterator[Json]:
+    """Yields each reference to a named type or trait, at any depth."""
+    if isinstance(value, dict):
+        if "id" in value and "path" in value:
+            yield value
+        yield from named_paths(list(value.values()))
+    elif isinstance(value, list):
+        for member in value:
+            yield from named_paths(member)
 
 
 @dataclass(frozen=True)
@@ -37,10 +49,17 @@ class Workspace:
         for document in documents:
             self._add(document)
         roots = [self.item(name, crate["root"]) for name, crate in self._crates.items()]
-        self.exports = [export for root in roots for export in self._walk(root.name, root)]
+        reachable = [export for root in roots for export in self._walk(root.name, root)]
+
+        # Paths are excluded, not items, because an item of an internal module can also have a public path.
+        internal = tuple(f"{path}::" for path, item in reachable if self._is_internal_module(path, item))
+        self.exports = [(path, item) for path, item in reachable if not f"{path}::".startswith(internal)]
         # Shorter paths come first, so that an item is reported under its usual name.
         self.exports.sort(key=lambda export: (export[0].count("::"), export[0]))
         self.types = {path: item for path, item in self.exports if isinstance(item, Item) and item.kind in TYPES}
+
+        all_types = {item for _, item in reachable if isinstance(item, Item) and item.kind in TYPES}
+        self._internal_types = all_types - set(self.types.values())
 
     def _add(self, document: Json) -> None:
         if document["format_version"] != FORMAT:
@@ -77,6 +96,17 @@ class Workspace:
                 impl = entry["inner"].get("impl")
                 if impl and entry["crate_id"] == 0 and impl["trait"] and not impl["blanket_impl"]:
                     yield self.item(crate, entry["id"])
+
+    def is_internal_impl(self, impl: Item) -> bool:
+        """Returns whether the trait, the type or one of their arguments is exported only by an internal module."""
+        paths = named_paths([impl.content["trait"], impl.content["for"]])
+        items = (self.resolve(impl.crate, path["id"], path["path"]) for path in paths)
+        return any(self._renamed(item) in self._internal_types for item in items)
+
+    def _is_internal_module(self, path: str, item: Item | str) -> bool:
+        if isinstance(item, str) or item.kind != "module" or not path.endswith("::internal"):
+            return False
+        return HIDDEN in self._crates[item.crate]["index"][str(item.id)]["attrs"]
 
     def _walk(self, path: str, item: Item | str, parents: tuple[Item, ...] = ()) -> Iterator[tuple[str, Item | str]]:
         yield path, self._renamed(item)
