@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import IO
 
+from testing.support import sql_client
 from testing.support.paths import MYSQL_SCRIPT
 from testing.support.postgres import Session
 
@@ -59,9 +60,7 @@ class Database:
 
     def run(self, sql: str, database: str = "", out: IO[bytes] | None = None) -> str:
         """Runs statements in a new session. Returns their output, or writes it to `out`."""
-        done = subprocess.run(
-            self.command(database), input=sql.encode(), stdout=out or subprocess.PIPE, stderr=subprocess.PIPE
-        )
+        done = sql_client.run(self.command(database), sql, out=out or subprocess.PIPE)
         if done.returncode:
             raise RuntimeError(f"{Path(self.client).name}: {done.stderr.decode(errors='replace').strip()[-2000:]}")
         return (done.stdout or b"").decode(errors="replace").rstrip("\n")

@@ -1,12 +1,25 @@
 """A PostgreSQL source on a throw-away server from servers/postgres.sh."""
 
+import hashlib
+import hmac
 import os
 import subprocess
+from base64 import b64encode
 from pathlib import Path
 from typing import ClassVar
 
+from testing.support import sql_client
 from testing.support.paths import POSTGRES_SCRIPT
 from testing.support.pipeline_test import PipelineTest, Settings
+
+
+def cheap_verifier(password: str) -> str:
+    """Returns a SCRAM verifier (RFC 5803) with one iteration. The default of 4,096 is most of a login's CPU time."""
+    salt = b"highwater-tests"
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, 1)
+    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    server_key = hmac.digest(salted, b"Server Key", "sha256")
+    return (b"SCRAM-SHA-256$1:%s$%s:%s" % (b64encode(salt), b64encode(stored_key), b64encode(server_key))).decode()
 
 
 class Cluster:
@@ -25,10 +38,10 @@ class Cluster:
         """Runs statements as the superuser, each in its own transaction."""
         command = [f"{self.programs}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", self.port]
         environment = os.environ | {"PGUSER": "open", "PGDATABASE": database}
-        done = subprocess.run(command, env=environment, input=sql, capture_output=True, text=True)
+        done = sql_client.run(command, sql, environment)
         if done.returncode:
-            raise RuntimeError(f"{sql}: {done.stderr}")
-        return done.stdout.strip()
+            raise RuntimeError(f"{sql}: {sql_client.text(done.stderr)}")
+        return sql_client.text(done.stdout).strip()
 
     def control(self, *verbs: str) -> None:
         """Runs commands of postgres.sh, such as pause and resume."""
@@ -55,7 +68,7 @@ class PostgresTest(PipelineTest):
 
     def prepare(self) -> None:
         self.cluster.run(f"""
-            CREATE ROLE {self.name} LOGIN REPLICATION PASSWORD 'capture-password';
+            CREATE ROLE {self.name} LOGIN REPLICATION PASSWORD '{cheap_verifier("capture-password")}';
             CREATE DATABASE {self.name} OWNER {self.name}""")
         self.sql("CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'first')")
 

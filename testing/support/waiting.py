@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+from testing.support import sql_client
+
 # In seconds. Only a failing test waits this long.
 TIMEOUT = int(os.environ.get("HW_TIMEOUT", "180"))
 
@@ -20,8 +22,10 @@ def wait_until(
 ) -> Found:
     """Calls `condition` until it returns a true value, and returns that. The TimeoutError includes `details()`."""
     deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {seconds} s in vain until {what}" + (f"\n{details()}" if details else ""))
-        time.sleep(every)
+    with sql_client.polling() as queries:
+        while not (found := condition()):
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"waited {seconds} s in vain until {what}" + (f"\n{details()}" if details else ""))
+            time.sleep(every)
+            queries.close_expired()
     return found

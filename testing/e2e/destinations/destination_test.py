@@ -7,7 +7,7 @@ from typing import Any, ClassVar
 from testing.e2e.destinations.trail import Trail
 from testing.support import iceberg_readers as readers
 from testing.support.pipeline_test import PipelineTest, Settings
-from testing.support.postgres_source import Cluster
+from testing.support.postgres_source import Cluster, cheap_verifier
 
 
 class DestinationTest(PipelineTest):
@@ -85,7 +85,7 @@ class SqlDestination(DestinationTest):
         super().setUpClass()
         cls.cluster = Cluster()
         cls.addClassCleanup(cls.cluster.stop)
-        cls.cluster.run("CREATE ROLE sink LOGIN PASSWORD 'sink-password'")
+        cls.cluster.run(f"CREATE ROLE sink LOGIN PASSWORD '{cheap_verifier('sink-password')}'")
 
     def setUp(self) -> None:
         super().setUp()

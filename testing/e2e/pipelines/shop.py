@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from testing.support.http_sink import Receiver
-from testing.support.postgres_source import Cluster
+from testing.support.postgres_source import Cluster, cheap_verifier
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
@@ -31,7 +31,7 @@ class ShopTest(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.cluster = Cluster()
         cls.addClassCleanup(cls.cluster.stop)
-        cls.cluster.run(f"CREATE ROLE app LOGIN SUPERUSER PASSWORD '{PASSWORD}'")
+        cls.cluster.run(f"CREATE ROLE app LOGIN SUPERUSER PASSWORD '{cheap_verifier(PASSWORD)}'")
 
     def setUp(self) -> None:
         self.cluster.run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active")

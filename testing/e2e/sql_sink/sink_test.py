@@ -5,7 +5,7 @@ from typing import Any, ClassVar
 
 from testing.support.mysql import Database
 from testing.support.pipeline_test import PipelineTest, Settings
-from testing.support.postgres_source import Cluster
+from testing.support.postgres_source import Cluster, cheap_verifier
 
 PASSWORD = "sink-password"
 FOLLOW = {"schema.evolution": "follow"}
@@ -26,7 +26,7 @@ class SinkTest(PipelineTest):
         super().setUpClass()
         cls.cluster = Cluster()
         cls.addClassCleanup(cls.cluster.stop)
-        cls.cluster.run(f"CREATE ROLE sink LOGIN PASSWORD '{PASSWORD}'")
+        cls.cluster.run(f"CREATE ROLE sink LOGIN PASSWORD '{cheap_verifier(PASSWORD)}'")
         if cls.is_mysql:
             cls.start_mysql()
 

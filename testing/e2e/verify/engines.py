@@ -5,12 +5,11 @@ import functools
 import itertools
 import json
 import os
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testing.support import mysql
+from testing.support import mysql, sql_client
 from testing.support.postgres_source import Cluster
 from testing.support.server import build
 
@@ -67,12 +66,10 @@ class Schema:
         return [*mysql_server().command(self.name), "--unbuffered"]
 
     def run(self, sql: str) -> str:
-        done = subprocess.run(
-            self.client(), input=sql, env=ENVIRONMENT, capture_output=True, text=True, timeout=TIMEOUT
-        )
+        done = sql_client.run(self.client(), sql, ENVIRONMENT, timeout=TIMEOUT)
         if done.returncode:
-            raise RuntimeError(done.stderr[-2000:])
-        return done.stdout.strip()
+            raise RuntimeError(sql_client.text(done.stderr)[-2000:])
+        return sql_client.text(done.stdout).strip()
 
     def table(self, name: str) -> str:
         """Returns the name under which a report lists a table."""
