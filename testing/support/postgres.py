@@ -9,7 +9,8 @@ import signal
 import subprocess
 import tempfile
 
-from testing.support import processes
+from testing.support import processes, sql_client
+from testing.support.paths import TEMPLATE_SCRIPT
 from testing.support.waiting import wait_until
 
 DATABASE = "shop"
@@ -107,9 +108,11 @@ class Postgres:
             os.chown(password_file, self.identity["user"], self.identity["group"])
         command = [os.path.join(self.bin, "initdb"), "-D", self.data, "-U", ADMIN, "-E", "UTF8"]
         command += ["--auth=scram-sha-256", f"--pwfile={password_file}", "--no-locale", "--no-sync"]
-        made = subprocess.run(
-            command, cwd=self.home, capture_output=True, text=True, check=False, **self.identity
-        )
+        if self.identity:
+            ids = [f"--reuid={self.identity['user']}", f"--regid={self.identity['group']}"]
+            command = ["setpriv", *ids, "--clear-groups", *command]
+        command = [TEMPLATE_SCRIPT, "postgres", self.home, os.path.join(self.bin, "postgres"), *command]
+        made = subprocess.run(command, cwd=self.home, capture_output=True, text=True, check=False)
         if made.returncode:
             raise RuntimeError(f"initdb failed: {made.stderr}")
 
@@ -133,13 +136,10 @@ class Postgres:
 
     def run(self, sql, database=DATABASE, out=subprocess.PIPE):
         """Runs statements in a psql of their own and returns (or writes to `out`) the output."""
-        done = subprocess.run(
-            self.psql_command(database), env=self.environment(), input=sql, encoding="utf-8",
-            stdout=out, stderr=subprocess.PIPE, check=False,
-        )  # fmt: skip
+        done = sql_client.run(self.psql_command(database), sql, self.environment(), out)
         if done.returncode:
-            raise RuntimeError(f"psql: {done.stderr.strip()}")
-        return (done.stdout or "").strip()
+            raise RuntimeError(f"psql: {sql_client.text(done.stderr).strip()}")
+        return sql_client.text(done.stdout).strip()
 
     def session(self, database=DATABASE):
         """A psql that stays."""

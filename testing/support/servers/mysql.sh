@@ -53,6 +53,10 @@ mariadb_plugins() {
     [ -e "$unpacked/auth_ed25519.so" ] && echo "$unpacked"
 }
 
+from_template() {
+    "$(dirname "$0")/template.sh" mysql "$dir" "$(command -v "$server")" "$@"
+}
+
 # Sets `server`, `client` and `options`, and creates the data directory.
 initialize() {
     options=(--no-defaults "--datadir=$dir/data" "--tmpdir=$dir" --innodb-flush-log-at-trx-commit=2)
@@ -64,13 +68,13 @@ initialize() {
         local prefix
         prefix=$(fetch_release "$MYSQL_RELEASE")
         server=$prefix/bin/mysqld client=$prefix/bin/mysql
-        "$server" "${options[@]}" --initialize-insecure "${first_options[@]}"
+        from_template "$server" "${options[@]}" --initialize-insecure "${first_options[@]}"
         options+=(--mysqlx=OFF --performance-schema=OFF --gtid-mode=ON --enforce-gtid-consistency=ON --sync-binlog=0)
     else
         server=mariadbd client=$(command -v mariadb)
         options+=(--innodb-log-file-size=32M)
-        mariadb-install-db "${options[@]}" --auth-root-authentication-method=normal --skip-test-db --skip-name-resolve \
-            "${first_options[@]}"
+        from_template mariadb-install-db "${options[@]}" --auth-root-authentication-method=normal --skip-test-db \
+            --skip-name-resolve "${first_options[@]}"
         options+=(--log-slave-updates --binlog-format=ROW --skip-name-resolve)
     fi
     options+=(--bind-address=127.0.0.1 "--socket=$dir/socket" "--pid-file=$dir/pid" --secure-file-priv="$dir"

@@ -67,16 +67,23 @@ install_server() {
 }
 
 # PostgreSQL refuses to run as root.
+owner=()
+if [ "$EUID" = 0 ]; then owner=(runuser -u postgres --); fi
+
 as_owner() {
-    if [ "$(id -u)" = 0 ]; then runuser -u postgres -- "$@"; else "$@"; fi
+    "${owner[@]}" "$@"
 }
 
 make_cluster() {
     local dir=$1 bin=$2 data=$1/data
     mkdir -p "$dir"
-    printf 'secret\n' >"$dir/password"
+    # cheap_verifier("secret") of postgres_source.py.
+    cat >"$dir/password" <<'VERIFIER'
+SCRAM-SHA-256$1:aGlnaHdhdGVyLXRlc3Rz$2ujTtH7VETun6U1YjraWxfYkKUovWspJB+DN6YM67z8=:ghCQVeV+nvXpFybC01+vYd6WVXSrDoiLUcBzkpnWUxg=
+VERIFIER
     if [ "$(id -u)" = 0 ]; then chown -R postgres "$dir"; fi
-    as_owner "$bin/initdb" -D "$data" -U postgres -E UTF8 --locale=C.UTF-8 -A scram-sha-256 \
+    "$(dirname "$0")/template.sh" postgres "$dir" "$bin/postgres" \
+        "${owner[@]}" "$bin/initdb" -D "$data" -U postgres -E UTF8 --locale=C.UTF-8 -A scram-sha-256 \
         --pwfile="$dir/password" --no-sync >"$dir/initdb.log" 2>&1 || { cat "$dir/initdb.log" >&2; exit 1; }
     as_owner tee -a "$data/postgresql.conf" >/dev/null <<CONF
 listen_addresses = '127.0.0.1'
@@ -114,7 +121,7 @@ start() {
         if as_owner "$bin/pg_ctl" -D "$dir/data" -l "$dir/log" -o "-p $port" -w start >"$dir/start.log" 2>&1; then
             PGPASSWORD=secret "$bin/psql" -h 127.0.0.1 -p "$port" -U postgres -q \
                 -c "create role open superuser login" \
-                -c "create role clear superuser login password 'secret'" \
+                -c "create role clear superuser login password '$(<"$dir/password")'" \
                 -c "set password_encryption = md5" \
                 -c "create role legacy superuser login password 'secret'" >&2
             echo "$port $bin"
