@@ -64,11 +64,12 @@ class Delivery:
 def read_delivery(path, catalog):
     """Reads the client's file."""
     delivery = Delivery({name: {} for name in catalog})
+    decoder = json.JSONDecoder(parse_int=Number, parse_float=Number)
     with open(path, "rb") as file:
         for number, line in enumerate(file, 1):
             if not line.endswith(b"\n"):
                 raise ValueError(f"the client's file ends in a torn line, {number}")
-            record = json.loads(line, parse_int=Number, parse_float=Number)["record"]
+            record = decoder.decode(line.decode())["record"]
             sort_in(delivery, number, record, catalog)
     return delivery
 

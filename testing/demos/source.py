@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from testing.demos.tables import cell, copy_rows
 
 COLUMN = re.compile(
-    r"""("(?:[^"]|"")+"|[^\s\["]+)\[((?:[^\[\]]|\[\])+)\]:(?:'((?:[^']|'')*)'|(\S+))(?:\ |$)""", re.S
+    r"""("(?:[^"]|"")+"|[^\s\["]+)\[([^\[\]]+(?:\[\][^\[\]]*)*)\]:(?:'([^']*(?:''[^']*)*)'|(\S+))(?:\ |$)""", re.S
 )
 CHANGE = re.compile(r"table public\.(\w+): (INSERT|UPDATE|DELETE): ")
 

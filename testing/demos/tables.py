@@ -38,7 +38,7 @@ class Table:
 
     def key_of(self, row):
         """A row's key."""
-        return tuple(row.get(column) for column in self.key)
+        return tuple(map(row.get, self.key))
 
 
 def cell(text, type_name):
