@@ -4,6 +4,8 @@ import argparse
 import base64
 import contextlib
 import gzip
+import hashlib
+import hmac
 import json
 import os
 import signal
@@ -40,6 +42,17 @@ class Login(NamedTuple):
     def header(self) -> str:
         """Returns the value of the Authorization header."""
         return "Basic " + base64.b64encode(f"{self.user}:{self.password}".encode()).decode()
+
+    def verifier(self, bits: int) -> str:
+        """Returns a SCRAM verifier (RFC 5802) with the fewest iterations allowed, since every request repeats them."""
+        algorithm = f"sha{bits}"
+        salt = os.urandom(16)
+        salted = hashlib.pbkdf2_hmac(algorithm, self.password.encode(), salt, 4096)
+        stored_key = hashlib.new(algorithm, hmac.digest(salted, b"Client Key", algorithm)).digest()
+        server_key = hmac.digest(salted, b"Server Key", algorithm)
+
+        parts = (base64.b64encode(part).decode() for part in (salt, stored_key, server_key))
+        return "SCRAM-SHA-{}$4096:{}${}:{}".format(bits, *parts)
 
 
 class StreamConnection(WebSocket):
@@ -239,7 +252,10 @@ def temporary_server(login: Login | None = None) -> Iterator[Highwater]:
 def pack(archive: Path, folder: Path, *members: str) -> None:
     """Writes members of a folder to an archive. Preallocated index files stay sparse."""
     subprocess.run(["tar", "-cSzf", archive, "--owner=0", "--group=0", "-C", folder, *members], check=True)
-    assert bytes(folder) not in gzip.decompress(archive.read_bytes()), f"{archive.name} contains the path {folder}"
+
+    content = gzip.decompress(archive.read_bytes())
+    for path in (folder, HERE.parents[1], Path(build()).resolve().parent):
+        assert bytes(path) not in content, f"{archive.name} contains the path {path}"
 
 
 def unpack(archive: Path, folder: Path, *members: str) -> None:

@@ -4,8 +4,9 @@ The fixture is a data folder with stopped connectors. Each must deliver exactly 
 order, without a new snapshot, and under the generation that the release began.
 """
 
-# suite: part=released/data
+# suite: part=released/data/resume system
 
+import base64
 import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -57,10 +58,15 @@ def has_topic(server: Highwater, topic: str) -> bool:
 
 def read_topic(server: Highwater, topic: str) -> list[Record]:
     """Reads a topic to its current end. A topic that does not exist has no records."""
-    if not has_topic(server, topic):
-        return []
+    try:
+        output = server.kcat("-C", "-t", topic, "-e", "-J", "-Xallow.auto.create.topics=false")
+    except RuntimeError as error:
+        if "Unknown topic" in str(error):
+            return []
+        raise
+
     records = []
-    for line in map(json.loads, server.kcat("-C", "-t", topic, "-e", "-J").splitlines()):
+    for line in map(json.loads, output.splitlines()):
         headers = line.get("headers", [])
         records.append(Record(line["key"], line["payload"], dict(zip(headers[::2], headers[1::2], strict=True))))
     return records
@@ -162,8 +168,17 @@ def check_source(server: Highwater, source: Source) -> Iterator[str]:
 
 def start_with_admin(server: Highwater, settings: str = "") -> None:
     """Starts the server with the user ADMIN."""
-    if not (server.folder / "users.toml").exists():
-        server.cli("user", "add", ADMIN.user, "--role", "admin", "--users-file", "users.toml", stdin=ADMIN.password)
+    credentials = json.dumps([ADMIN.verifier(256), ADMIN.verifier(512)])
+    users = server.folder / "users.toml"
+    users.touch(0o600)
+    users.write_text(f"""
+        decoy_key = "{base64.b64encode(bytes(32)).decode()}"
+        [[user]]
+        name = "{ADMIN.user}"
+        role = "admin"
+        credentials = {credentials}
+    """)
+
     server.start(f'access.users_file = "users.toml"\n{settings}')
 
 

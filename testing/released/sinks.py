@@ -4,7 +4,7 @@ The fixture is a data folder with a trail and stopped sinks, and a dump of each 
 named mirror stopped inside a snapshot. The others stopped after changes that the source then repeated in the trail.
 """
 
-# suite: part=released/data
+# suite: part=released/data/sinks
 
 import json
 import os
@@ -39,11 +39,12 @@ HISTORY = ["r 1", "r 2", "c 3", "u 1", "c -2", "c -1", "u 2", "d 3", "c 0"]
 class Target:
     """An empty database in PostgreSQL or MariaDB."""
 
-    def __init__(self, engine: str, folder: Path, cleanup: ExitStack) -> None:
-        self.engine, self.dump_file = engine, folder / f"{engine}.sql"
+    def __init__(self, engine: str, folder: Path, cleanup: ExitStack, name: str = "") -> None:
+        self.engine = engine
+        self.dump_file = folder / f"{name or engine}.sql"
         self.run: Callable[[str], str]
         if engine == "postgres":
-            self.postgres = start_postgres(folder / "target", cleanup)
+            self.postgres = start_postgres(folder / (name or "target"), cleanup)
             self.run = partial(self.postgres.run, database="postgres")
             self.url = f"postgres://127.0.0.1:{self.postgres.port}/postgres"
         else:

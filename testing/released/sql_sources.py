@@ -31,7 +31,8 @@ AFTER: dict[str, list[Change]] = {
 def start_postgres(folder: Path, cleanup: ExitStack) -> Postgres:
     """Starts a PostgreSQL server in a new folder."""
     folder.mkdir()
-    database = Postgres(folder, *processes.free_ports(1), fsync="off", autovacuum="off")
+    settings = dict.fromkeys(("fsync", "autovacuum", "jit", "wal_init_zero"), "off")
+    database = Postgres(folder, *processes.free_ports(1), **settings)
     cleanup.callback(database.stop)
     database.start()
     return database

@@ -4,7 +4,7 @@ The fixture has three copies: a data folder after a clean shutdown, one after ki
 record_stored.py writes it.
 """
 
-# suite: part=released/data
+# suite: part=released/data/stored system
 
 import hashlib
 import json
