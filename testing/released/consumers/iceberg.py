@@ -4,7 +4,7 @@ The fixture is a data folder with a trail and a stopped sink, and its warehouse.
 snapshot of orders. The table visits has no key, so it shows every repeat, and is one round ahead of the state table.
 """
 
-# suite: part=released/data
+# suite: part=released/data/iceberg system
 
 import shutil
 from collections import Counter
@@ -13,18 +13,26 @@ from contextlib import ExitStack, chdir
 from pathlib import Path
 
 from testing.released.harness import HOME, Highwater, main, pack, temporary_server, unpack
-from testing.released.resume import ADMIN, delivered, start_with_admin
+from testing.released.resume import ADMIN, delivered, recreate_history, start_with_admin
 from testing.released.signals import paused_inside_snapshot, prepare_signals, send_signal
 from testing.released.sinks import KEEP_OFFSETS, TRAIL, facts, repeat_last_changes
-from testing.released.sql_sources import PostgresSource
+from testing.released.sql_sources import PinnedPostgresSource
 from testing.support.iceberg_readers import Reader, Row
 
 FIXTURE = "iceberg.tar.gz"
 SINK = LAKE = "lake"
+SINK_CONFIG = {
+    "connector.class": "IcebergSink",
+    "topics": TRAIL,
+    "iceberg.warehouse": f"{HOME}/{LAKE}",
+    "iceberg.commit.interval.ms": "500",
+    "offset.flush.interval.ms": "100",
+}
 LAST_ORDER = 300
 TABLES = f"""INSERT INTO orders SELECT id, 'snapshot' FROM generate_series(3, {LAST_ORDER}) id;
     CREATE TABLE visits (id int, page text); ALTER TABLE visits REPLICA IDENTITY FULL;
-    INSERT INTO visits VALUES (1, 'home'), (2, 'cart'); ALTER PUBLICATION {TRAIL} ADD TABLE visits"""
+    INSERT INTO visits VALUES (1, 'home'), (2, 'cart')"""
+PUBLICATION = f"DROP PUBLICATION {TRAIL}; CREATE PUBLICATION {TRAIL} FOR TABLE orders, visits"
 # No record reports this delete. The end of the second snapshot must remove the row, and no other.
 UNPUBLISHED_DELETE = f"""ALTER PUBLICATION {TRAIL} DROP TABLE orders; DELETE FROM orders WHERE id = {LAST_ORDER};
     ALTER PUBLICATION {TRAIL} ADD TABLE orders"""
@@ -37,6 +45,14 @@ EXPECTED: dict[str, list[Row]] = {
 }
 
 
+class Shop(PinnedPostgresSource):
+    """The source database."""
+
+    def write_before(self) -> None:
+        for statement in (TABLES, PUBLICATION, UNPUBLISHED_DELETE, LAST_ROUND, AFTER):
+            self.commit(statement)
+
+
 def start(server: Highwater) -> None:
     """Starts the server with access to the warehouse."""
     start_with_admin(server, f'worker.allowed_paths = ["{server.folder / LAKE}"]\n{KEEP_OFFSETS}')
@@ -44,11 +60,23 @@ def start(server: Highwater) -> None:
 
 def check(release: Path) -> Iterator[str]:
     """Lets the sink apply the rest of the trail, and reads the tables with PyIceberg."""
-    with temporary_server(ADMIN) as server:
+    with temporary_server(ADMIN) as server, ExitStack() as cleanup:
         unpack(release / FIXTURE, server.folder)
         start(server)
+        trail_end = server.end_offset(TRAIL)
+
+        # Later releases hold a table during a second snapshot, and only a running source can end the hold.
+        if release.name != "0.3.0":
+            source = Shop(TRAIL, server.folder, cleanup)
+            recreate_history(server, source)
+            server.resume_connector(TRAIL, source.address())
+            server.barrier(TRAIL)
+
         server.resume_connector(SINK)
         server.wait_for_sink(SINK, TRAIL)
+        server.wait_for_connector(SINK, "holds no table", lambda: not facts(server, SINK).get("tables_held"))
+        if server.end_offset(TRAIL) != trail_end:
+            yield "the source has written further records, which could hide a fault of the sink"
         if warning := facts(server, SINK).get("warnings"):
             yield f"{SINK}: {warning}"
         server.stop()
@@ -75,12 +103,12 @@ def record(release: Path) -> None:
         lake = server.folder / LAKE
         lake.mkdir()
         start(server)
-        source = PostgresSource(TRAIL, server.folder, cleanup)
+        source = Shop(TRAIL, server.folder, cleanup)
         source.commit(TABLES)
+        source.commit(PUBLICATION)
         server.create_connector(TRAIL, source.config() | prepare_signals(server, TRAIL))
         server.barrier(TRAIL)
-        sink = {"connector.class": "IcebergSink", "topics": TRAIL, "iceberg.warehouse": f"{HOME}/{LAKE}"}
-        server.create_connector(SINK, sink | {"iceberg.commit.interval.ms": "500", "offset.flush.interval.ms": "100"})
+        server.create_connector(SINK, SINK_CONFIG)
         run_sink(server)
         with paused_inside_snapshot(server, TRAIL):
             source.commit(UNPUBLISHED_DELETE)
