@@ -17,9 +17,15 @@ NODE_RELEASES = {"18": "18.20.8", "22": "22.24.0"}
 
 
 def digest(files: Iterable[Path]) -> str:
-    """Returns a hash of the names and contents of files."""
-    contents = b"\0".join(file.name.encode() + file.read_bytes() for file in sorted(files) if file.is_file())
+    """Returns a hash of the paths and contents of files."""
+    contents = b"\0".join(bytes(file.relative_to(REPOSITORY)) + b"\0" + file.read_bytes() for file in sorted(files))
     return hashlib.sha256(contents).hexdigest()[:12]
+
+
+def source_files() -> list[Path]:
+    """Returns the files from which the package is built."""
+    files = (file for file in SOURCE.rglob("*") if file.is_file())
+    return [file for file in files if not IGNORED(SOURCE, list(file.relative_to(SOURCE).parts))]
 
 
 def tools() -> Path:
@@ -56,8 +62,8 @@ def application() -> Path:
         # The examples use node-postgres, which the package does not depend on.
         link(installed / "node_modules" / "pg", tools() / "pg")
 
-    files = [*SOURCE.glob("*.json"), *(file for it in ("src", "examples", "test") for file in (SOURCE / it).rglob("*"))]
-    return Path(prepared(f"typescript-{digest([*files, Path(__file__)])}", make), "application").resolve()
+    files = [*source_files(), Path(__file__).resolve()]
+    return Path(prepared(f"typescript-{digest(files)}", make), "application").resolve()
 
 
 def node(major: str | None) -> str:

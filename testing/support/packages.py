@@ -54,4 +54,5 @@ def node_modules(packages: Sequence[str]) -> str:
     def make(folder: str) -> None:
         run("npm", "install", "--no-audit", "--no-fund", "--prefix", folder, *packages)
 
-    return os.path.join(prepared(packages[0].lstrip("@").replace("@", "-").replace("/", "-"), make), "node_modules")
+    name = "+".join(package.lstrip("@") for package in packages).replace("@", "-").replace("/", "-")
+    return os.path.join(prepared(name, make), "node_modules")
