@@ -2,9 +2,8 @@
 
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::{http, until};
 
@@ -105,8 +104,15 @@ impl Drop for HighwaterServer {
 /// Returns a free port outside the ephemeral range. On an ephemeral port, a client could connect to
 /// itself while the server is down.
 pub fn free_port() -> u16 {
-    static GIVEN: AtomicU16 = AtomicU16::new(0);
-    let first = 19_000 + u16::try_from(std::process::id() % 900).expect("a small number");
-    let mut ports = std::iter::repeat_with(|| first + GIVEN.fetch_add(1, Ordering::Relaxed));
-    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
+    (19_000..20_000).find(|port| reserve(*port)).expect("a free port")
+}
+
+/// Reserves a TCP port until this process ends, by holding the UDP port of the same number. Other
+/// test processes then leave it alone, also while its server is down.
+fn reserve(port: u16) -> bool {
+    let address = ("127.0.0.1", port);
+    let Ok(reservation) = UdpSocket::bind(address) else { return false };
+    std::mem::forget(reservation);
+
+    TcpListener::bind(address).is_ok()
 }
