@@ -122,13 +122,15 @@ pub(crate) fn on_paused_clock<T>(work: impl Future<Output = T>) -> T {
         .block_on(work)
 }
 
+const USUAL_CASES: u32 = 16;
+
 /// Returns a proptest configuration. The environment variable `HW_CASES` sets the number of cases,
 /// and the seed combines `HW_SEED` with `salt`.
 pub(crate) fn cases(salt: u64) -> ProptestConfig {
     ProptestConfig {
         rng_seed: RngSeed::Fixed(highwater_testkit::seed().wrapping_sub(1) << 8 | salt),
         max_shrink_iters: 100,
-        ..highwater_testkit::config(16)
+        ..highwater_testkit::config(USUAL_CASES)
     }
 }
 
@@ -141,7 +143,18 @@ pub(crate) fn holds<S: Strategy>(
     schedules: S,
     check: impl AsyncFn(S::Value) -> CaseResult,
 ) {
-    let run = TestRunner::new(cases(invariant)).run(&schedules, |it| on_paused_clock(check(it)));
+    holds_in(USUAL_CASES, invariant, schedules, check);
+}
+
+/// Like [`holds`], with another number of cases.
+pub(crate) fn holds_in<S: Strategy>(
+    count: u32,
+    invariant: u64,
+    schedules: S,
+    check: impl AsyncFn(S::Value) -> CaseResult,
+) {
+    let config = ProptestConfig { cases: highwater_testkit::cases(count), ..cases(invariant) };
+    let run = TestRunner::new(config).run(&schedules, |it| on_paused_clock(check(it)));
     run.unwrap_or_else(|failure| panic!("I{invariant}: {failure:?}"));
 }
 

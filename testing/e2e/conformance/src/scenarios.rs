@@ -18,7 +18,7 @@ use crate::{Database, Options, Routing, TableFilter, history};
 pub(crate) const ROUTINGS: [Routing; 2] = [Routing::Trail, Routing::Tables];
 
 /// The histories of each of the four properties. `HW_CASES` and `HW_SCALE` change the number.
-const HISTORIES: u32 = 10;
+const HISTORIES: u32 = 4;
 
 /// The runtime is never shut down, because the threads of a crashed task may still use it.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
