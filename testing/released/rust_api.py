@@ -7,7 +7,7 @@ numbers excuse no change. An item may move to another crate if its old path re-e
 is not compared.
 """
 
-# suite: part=released/rust-api full static timeout=3600
+# suite: part=released/rust-api full static compiles timeout=3600
 
 import json
 import os

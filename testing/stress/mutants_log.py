@@ -4,7 +4,7 @@ Finds the calls in crates/log/src; one without a name (the macro `site!`) fails.
 of the test named below. A survivor fails.
 """
 
-# suite: part=mutants-log full
+# suite: part=mutants-log full compiles
 
 import re
 import sys

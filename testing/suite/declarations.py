@@ -39,8 +39,8 @@ class Declaration:
     server: bool = False
     repeat: bool = False
     static: bool = False
+    compiles: bool = False
     alone: bool = False
-    background: bool = False
     postgres: str = ""
     mysql: str = ""
     packages: tuple[str, ...] = ()
@@ -49,6 +49,8 @@ class Declaration:
     env: tuple[str, ...] = ()
     arguments: tuple[str, ...] = ()
     timeout: int = 0
+    # Many tests wait for sockets and timers, so more of them run at once than there are cores.
+    processes: int = 4
 
     @property
     def selection(self) -> Selection:
@@ -72,6 +74,8 @@ def parse(line: str, defaults: Declaration) -> Declaration:
             raise ValueError(f"{name} takes no value" if has_value else f"{name} needs a value")
         items = tuple(item for item in value.split(",") if item)
         values[name] = True if kind is bool else items if kind is tuple else kind(value)
+    if values.get("processes", 1) < 1:
+        raise ValueError("processes must be at least 1")
     return replace(defaults, **values)
 
 

@@ -40,6 +40,8 @@ class LimitedResult(unittest.TextTestResult):
     def stopTest(self, test: unittest.TestCase) -> None:
         start_timer(max(self.seconds, FIXTURE_SECONDS))
         super().stopTest(test)
+        # The runner charges what follows to the fixtures.
+        print("End of test.", file=sys.stderr, flush=True)
 
     def stopTestRun(self) -> None:
         signal.setitimer(signal.ITIMER_REAL, 0)

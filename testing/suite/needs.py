@@ -42,8 +42,3 @@ def environment(declaration: Declaration, result: Result) -> dict[str, str] | No
         # The schema copy needs a pg_dump of that release.
         variables["PATH"] = f"{programs}{os.pathsep}{os.environ['PATH']}"
     return variables
-
-
-def priority(declaration: Declaration) -> list[str]:
-    """Returns the start of the tests' command. Pure computation on many threads would starve the tests of servers."""
-    return ["nice"] if declaration.background else []

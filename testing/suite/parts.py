@@ -7,10 +7,13 @@ from testing.suite.runner import Part, Result
 from testing.suite.tiers import Tier
 from testing.support.paths import REPOSITORY, TESTING
 
+CLIPPY = ["cargo", "clippy", "--workspace", "--all-targets", "--locked", "--keep-going", "--", "-Dwarnings"]
 
-def command(name: str, words: Sequence[str], tier: Tier) -> Part:
+
+def command(name: str, words: Sequence[str], tier: Tier, *, compiles: bool = False) -> Part:
     """Returns a part that runs one command."""
-    return Part(name, lambda result: result.test(words), tier=tier, static=tier is Tier.LINT, may_match=False)
+    static = tier is Tier.LINT
+    return Part(name, lambda result: result.test(words), tier=tier, static=static, compiles=compiles, may_match=False)
 
 
 def book(result: Result) -> None:
@@ -27,21 +30,6 @@ def book(result: Result) -> None:
 TOOLS = [
     command("format", ["cargo", "fmt", "--all", "--check"], Tier.LINT),
     Part("docs/book", book, tier=Tier.LINT, static=True, may_match=False),
-    command("clippy", ["cargo", "clippy", "--workspace", "--all-targets", "--locked", "--", "-Dwarnings"], Tier.LINT),
-    command("dist", [str(REPOSITORY / "packaging" / "test.sh")], Tier.SYSTEM),
-]
-
-# The longest parts start first, so that no core is idle at the end.
-LONGEST = [
-    "cargo/oracle/replay/ignored",
-    "clippy",
-    "console/build",
-    "console/repair",
-    "console",
-    "demo-oracle",
-    "cargo/log/model",
-    "cargo/postgres",
-    "cargo/servicenow",
-    "cargo/sqlserver",
-    "cargo/worker",
+    command("clippy", CLIPPY, Tier.LINT, compiles=True),
+    command("dist", [str(REPOSITORY / "packaging" / "test.sh")], Tier.FULL),
 ]

@@ -3,6 +3,7 @@
 import os
 import subprocess
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from testing.suite import rust
@@ -22,7 +23,7 @@ def install(parts: Sequence[Part]) -> None:
     tiers = {part.tier for part in parts if part.tier is Tier.LINT or not (part.needs_no_server or part.static)}
     for arguments in sorted({PACKAGES[tier] for tier in tiers}):
         subprocess.run([TESTING / "support/install.sh", *arguments.split()], check=True)
-    if any(part.is_named("cargo/postgres") and part.tier >= Tier.SYSTEM for part in parts):
+    if any(part.is_named("cargo/postgres") and part.tier is Tier.FULL for part in parts):
         # If this fails, the tests that need PostgreSQL 18 report that they were skipped.
         subprocess.run([POSTGRES_SCRIPT, "fetch", "18"], stdout=subprocess.DEVNULL, check=False)
 
@@ -37,17 +38,20 @@ def build(parts: Sequence[Part], *, is_whole_tier: bool) -> None:
     if is_whole_tier:
         programs = cargo.programs().values()
         names |= {it.name for it in programs if it.kind == "bin" and it.is_default_member}
-        if any(part.tier is Tier.SYSTEM for part in parts):
-            names |= {it.name for it in programs if it.package == "highwater-client"}
+        if any(part.tier is Tier.FULL for part in parts):
+            # A test that built one would wait for clippy, which holds Cargo's lock.
+            names |= {it.name for it in programs if it.kind == "example"}
     os.environ["HIGHWATER_BUILT"] = cargo.build_programs(*sorted(names))
     os.environ[cargo.UNBUILT] = " ".join(sorted(cargo.programs().keys() - names))
 
 
-def hide_system_programs(folder: Path) -> None:
+def hide_system_programs(parts: Sequence[Part], folder: Path) -> list[Part]:
     """Makes a test of `make test` fail on every machine if it starts a program that only later tiers install."""
     # PostgreSQL runs as another user, who searches the same path.
     folder.chmod(0o755)
     for name in SYSTEM_PROGRAMS:
         (folder / name).write_text(f"#!/bin/sh\necho '{name} is only for make test-system' >&2\nexit 1\n")
         (folder / name).chmod(0o755)
-    os.environ["PATH"] = f"{folder}{os.pathsep}{os.environ['PATH']}"
+
+    env = {"PATH": f"{folder}{os.pathsep}{os.environ['PATH']}"}
+    return [replace(part, env=env) if part.tier is Tier.TEST else part for part in parts]

@@ -6,6 +6,7 @@ import threading
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from testing.suite.costs import Cost
 from testing.suite.runner import Result
 from testing.suite.skips import Skip, assigned_part
 from testing.support.paths import REPOSITORY
@@ -19,6 +20,7 @@ class PassedPart:
     passed: int
     seconds: float
     skips: list[Skip]
+    cpu_seconds: float = 0.0
 
 
 @dataclass
@@ -48,7 +50,9 @@ class Progress:
         with self.lock:
             self.parts.pop(result.name, None)
             if not result.failed and all(assigned_part(result.name, skip) for skip in result.skips):
-                self.parts[result.name] = PassedPart(revision, result.passed, result.seconds, result.skips)
+                self.parts[result.name] = PassedPart(
+                    revision, result.passed, result.seconds, result.skips, result.cpu_seconds
+                )
             self.save()
 
     def save(self) -> None:
@@ -62,7 +66,8 @@ class Progress:
     def result_of(self, name: str) -> Result:
         """Returns the result of a part that passed earlier."""
         part = self.parts[name]
-        return Result(name, passed=part.passed, seconds=part.seconds, skips=part.skips)
+        costs = {"(before the run was resumed)": Cost(part.seconds, part.cpu_seconds)}
+        return Result(name, passed=part.passed, seconds=part.seconds, skips=part.skips, costs=costs)
 
 
 def current_revision() -> str:

@@ -13,8 +13,9 @@ from functools import cache, partial
 from pathlib import Path
 
 from testing.suite import declarations, needs
+from testing.suite.command import UNITTEST, Harness, time_limit
 from testing.suite.declarations import Declaration
-from testing.suite.runner import Part, Result, time_limit
+from testing.suite.runner import Part, Result
 from testing.support.packages import python_with
 from testing.support.paths import TESTING
 
@@ -95,6 +96,8 @@ def parts(name: str = "", root: Path = TESTING) -> list[Part]:
             tier=members[0].declaration.tier,
             alone=any(entry.declaration.alone for entry in members),
             static=all(entry.declaration.static for entry in members),
+            compiles=any(entry.declaration.compiles for entry in members),
+            modules=[entry.module for entry in members],
             repeat=all(entry.declaration.repeat for entry in members),
             may_match=not name or any(entry.may_have(name) for entry in members),
         )
@@ -112,9 +115,10 @@ def run(members: Sequence[Entry], name: str, result: Result) -> None:
         if (env := needs.environment(declaration, result)) is None:
             continue
         python = python_with(declaration.packages) if declaration.packages else sys.executable
-        command = [*needs.priority(declaration), python, "-m"]
+        command = [python, "-m"]
         if script:
-            result.test([*command, script, *declaration.arguments], env=env, timeout=declaration.timeout)
+            command += [script, *declaration.arguments]
+            result.test(command, env=env, timeout=declaration.timeout, harness=Harness(name=script))
             continue
         request = {
             "files": [{"module": file.module, **vars(file.declaration.selection)} for file in files],
@@ -125,4 +129,4 @@ def run(members: Sequence[Entry], name: str, result: Result) -> None:
         # Other declarations may have taken all tests of a file.
         may_be_empty = bool(name) or all(file.declaration.skip for file in files)
         command += ["testing.suite.loader", json.dumps(request)]
-        result.test(command, env=env, timeout=declaration.timeout, may_be_empty=may_be_empty)
+        result.test(command, env=env, timeout=declaration.timeout, harness=UNITTEST, may_be_empty=may_be_empty)

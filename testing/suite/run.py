@@ -9,17 +9,36 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
 
-from testing.suite import parts, preparation, python, rust, selection
+from testing.suite import history, parts, preparation, python, rust, selection
 from testing.suite.progress import Progress, current_revision
-from testing.suite.runner import Part, run_parts, summary
+from testing.suite.runner import Part, Result, summary
+from testing.suite.scheduler import run_parts
 from testing.suite.tiers import BY_WORD, Tier
 from testing.support.paths import REPOSITORY
 
 FULL_SCALE = 5
 PROGRESS = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "test-full.json"
+
+
+def listed(variable: str) -> list[str]:
+    """Returns the comma-separated items of an environment variable."""
+    items = (item.strip().rstrip("/") for item in os.environ.get(variable, "").split(","))
+    return [item for item in items if item]
+
+
+def tiers_of(command: str) -> list[Tier]:
+    """Returns the tiers that a command runs."""
+    words = listed("TIERS")
+    if not words:
+        return [BY_WORD.get(command, Tier.TEST)]
+
+    if command != Tier.TEST.word:
+        raise ValueError("TIERS works only with make test")
+    if not BY_WORD.keys() - {Tier.FULL.word} >= set(words):
+        raise ValueError("TIERS may list test, lint and system; make test-full runs the full tier")
+    return [BY_WORD[word] for word in words]
 
 
 def select(command: str, names: Sequence[str], test: str) -> list[Part]:
@@ -31,18 +50,21 @@ def select(command: str, names: Sequence[str], test: str) -> list[Part]:
         raise ValueError("PARTS does not work with make check; use make test")
     if test and command == "lint":
         raise ValueError("T does not work with make lint; use PARTS")
+
+    tiers = tiers_of(command)
     available = python.parts(test) + parts.TOOLS + rust.parts(test)
     if command == "check":
         selected = selection.of_crate(available, crate)
     elif test:
-        selected = selection.of_text(available, names, BY_WORD[command])
+        selected = selection.of_text(available, names, tiers)
     elif names:
-        selected = selection.of_names(available, names, BY_WORD[command])
+        selected = selection.of_names(available, names, tiers)
     else:
-        selected = selection.of_tier(available, BY_WORD[command])
-    rank = {name: index for index, name in enumerate(parts.LONGEST)}
-    # The static parts are short, so they fill the gaps at the end.
-    return sorted(selected, key=lambda part: (rank.get(part.name, len(rank)), part.static))
+        selected = selection.of_tiers(available, tiers)
+
+    if subjects := listed("SUBJECT"):
+        selected = selection.of_subjects(selected, subjects)
+    return history.longest_first(selected, history.durations(history.RECORD))
 
 
 def number(variable: str, default: int | str) -> str:
@@ -67,46 +89,69 @@ def start_or_resume(is_full: bool) -> Progress:
     return progress
 
 
+def tier_totals(selected: Sequence[Part], results: Sequence[Result]) -> list[str]:
+    """Returns a line with the size and the cost of each tier."""
+    tier_of = {part.name: part.tier for part in selected}
+    lines = []
+    for tier in sorted(set(tier_of.values())):
+        own = [result for result in results if tier_of[result.name] is tier]
+        tests = sum(result.passed + result.failed for result in own)
+        minutes = sum(result.cpu_seconds for result in own) / 60
+        lines.append(f"Tier {tier.word}: {tests} tests, {minutes:.1f} minutes of CPU.")
+    return lines
+
+
 def main(command: str) -> int:
     """Builds, runs the selected parts and returns the exit code."""
     if command not in ("check", *BY_WORD):
         raise ValueError(f"the argument must be one of check, {', '.join(BY_WORD)}")
-    started, is_full = time.monotonic(), command == Tier.FULL.word
-    names = [name.strip().rstrip("/") for name in os.environ.get("PARTS", "").split(",") if name.strip()]
-    progress, revision = start_or_resume(is_full), current_revision()
+
+    started = time.monotonic()
+    is_full = command == Tier.FULL.word
+    progress = start_or_resume(is_full)
+    revision = current_revision()
     jobs = number("JOBS", len(os.sched_getaffinity(0)) + 2)
     os.environ.update(HW_SEED=progress.seed, SEED=progress.seed, HW_SCALE=progress.scale)
     print(f"HW_SEED={progress.seed} HW_SCALE={progress.scale} JOBS={jobs}", flush=True)
 
+    names = listed("PARTS")
     test = os.environ.get("T", "").strip()
+    is_whole_tier = not (names or test or listed("SUBJECT"))
     selected = select(command, names, test)
+    if os.environ.get("HIGHWATER_BUILT") and (not names or any(part.target for part in selected)):
+        raise ValueError("HIGHWATER_BUILT works only with PARTS that names Python tests; unset it to test this code")
+
     earlier = [part.name for part in selected if part.name in progress.parts and not test]
     results = [progress.result_of(name) for name in earlier]
     remaining = [part for part in selected if part.name not in earlier]
-    if os.environ.get("HIGHWATER_BUILT") and (not names or any(part.target for part in selected)):
-        raise ValueError("HIGHWATER_BUILT works only with PARTS that names Python tests; unset it to test this code")
-    preparation.install(remaining)
-    preparation.build(remaining, is_whole_tier=not (names or test))
-    print(f"Built in {time.monotonic() - started:.0f} s.", flush=True)
-
     # A run of a few parts must not replace the record of a long run.
-    is_recorded = is_full and not test and (not names or bool(progress.parts))
-    if is_recorded:
+    is_resumable = is_full and not test and (is_whole_tier or bool(progress.parts))
+
+    def build() -> None:
+        preparation.build(remaining, is_whole_tier=is_whole_tier)
+        print(f"Built in {time.monotonic() - started:.0f} s.", flush=True)
+
+    def record(result: Result) -> None:
+        if is_resumable:
+            progress.record(result, revision)
+        if not test:
+            history.store(result)
+
+    preparation.install(remaining)
+    if is_resumable:
         progress.save()
-    record = partial(progress.record, revision=revision) if is_recorded else None
     with tempfile.TemporaryDirectory(prefix="highwater-path-") as folder:
-        if all(part.tier is Tier.TEST for part in remaining):
-            preparation.hide_system_programs(Path(folder))
-        results += run_parts(remaining, int(jobs), record)
+        results += run_parts(preparation.hide_system_programs(remaining, Path(folder)), int(jobs), build, record)
 
     if all(result.is_empty for result in results):
         hint = "; make test-full also searches its own tier" if selected and not is_full else ""
         raise ValueError(f"no selected test has {test!r} in its name{hint}" if test else "the selection has no tests")
+
     minutes = (time.monotonic() - started) / 60
     print(f"\nHW_SEED={progress.seed} HW_SCALE={progress.scale}: {minutes:.1f} minutes in all.")
     for other, count in Counter(progress.parts[name].revision for name in earlier).items():
         print(f"The totals include {count} parts that passed before this run was resumed, on {other}.")
-    print(summary(results))
+    print(*tier_totals(selected, results), "", summary(results), sep="\n")
     # A run that skipped every test has shown nothing.
     return int(any(result.failed for result in results) or not any(result.passed for result in results))
 

@@ -1,78 +1,28 @@
-"""Runs the parts of a test suite in parallel and reports their results."""
+"""Runs one part of the test suite, counts its tests, and reports the results."""
 
 import os
 import re
-import signal
 import subprocess
-import tempfile
-import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from testing.suite import skips
+from testing.suite.command import LIBTEST, PLAIN, UNITTEST, Harness, execute, interrupted
+from testing.suite.costs import Cost, add_costs, costliest
 from testing.suite.skips import Skip
 from testing.suite.tiers import Tier
 from testing.support.cargo import Target
 from testing.support.paths import REPOSITORY
 
-# Only ends a command that hangs. HW_SCALE multiplies it, as it does the work.
-TIMEOUT_SECONDS = 3600
-# The same for one Rust or unittest test, unless it declares a limit.
-TEST_TIMEOUT_SECONDS = 1200
-# Rust's harness names a test once, when it has run for this long.
-RUST_NOTICE_SECONDS = 60
-RUST_NOTICE = re.compile(r"^test (\S+) has been running for over \d+ seconds", re.M)
-# How long the scripts that hold servers may take to stop them after a test has ended.
-CLEANUP_SECONDS = 30
 RUST_RESULT = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.M)
 PYTHON_RESULT = re.compile(r"^Ran (\d+) tests? in", re.M)
-
-_running: set[int] = set()
-_interrupted = threading.Event()
-
-
-def scaled(seconds: float) -> float:
-    """Multiplies a time limit by HW_SCALE."""
-    return seconds * int(os.environ.get("HW_SCALE") or 1)
-
-
-def time_limit(declared: int) -> float:
-    """Returns the time limit of one test in seconds. 0 declares no limit of its own."""
-    return scaled(declared or TEST_TIMEOUT_SECONDS)
-
-
-class Watchdog(threading.Thread):
-    """Kills a command when it, or one of its Rust tests, exceeds its time limit."""
-
-    def __init__(self, group: int, log: int, timeout: int) -> None:
-        super().__init__(daemon=True)
-        self.group, self.log = group, log
-        self.test_limit, self.limit = time_limit(timeout), scaled(max(timeout, TIMEOUT_SECONDS))
-        self.finished = threading.Event()
-        self.verdict = ""
-
-    def run(self) -> None:
-        started = time.monotonic()
-        test_starts: dict[str, float] = {}
-        while not self.verdict and not self.finished.wait(min(5, self.limit, self.test_limit)):
-            now = time.monotonic()
-            output = os.pread(self.log, os.fstat(self.log).st_size, 0).decode(errors="replace")
-            if now - started >= self.limit:
-                self.verdict = f"\nKilled after {self.limit} s.\n"
-            for test in RUST_NOTICE.findall(output):
-                is_running = not re.search(rf"\btest {re.escape(test)} (- should panic )?\.\.\. ", output)
-                if is_running and now - test_starts.setdefault(test, now - RUST_NOTICE_SECONDS) >= self.test_limit:
-                    self.verdict = f"\nKilled, because {test} exceeded its time limit of {self.test_limit} s.\n"
-        if self.verdict:
-            _signal(self.group, signal.SIGKILL)
 
 
 @dataclass
 class Result:
-    """Collects the output, the test counts and the CPU time of one part."""
+    """Collects the output, the test counts and the costs of one part."""
 
     name: str
     output: str = ""
@@ -80,7 +30,14 @@ class Result:
     failed: int = 0
     skips: list[Skip] = field(default_factory=list)
     seconds: float = 0.0
-    cpu_seconds: float = 0.0
+    costs: dict[str, Cost] = field(default_factory=dict)
+    # Variables for all its commands.
+    env: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def cpu_seconds(self) -> float:
+        """The CPU time of its commands and their servers."""
+        return sum(cost.cpu_seconds for cost in self.costs.values())
 
     @property
     def is_empty(self) -> bool:
@@ -93,30 +50,13 @@ class Result:
         cwd: Path = REPOSITORY,
         env: Mapping[str, str] | None = None,
         timeout: int = 0,
+        harness: Harness = PLAIN,
     ) -> tuple[int, str]:
-        """Runs a command and returns its exit code and output. Ends every process that it leaves running."""
-        if _interrupted.is_set():
-            raise InterruptedError
-        environment = {**os.environ, **(env or {})}
-        # A pipe would stay open for as long as a leaked server lives.
-        with tempfile.TemporaryFile() as log:
-            child = subprocess.Popen(
-                command, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
-            )
-            watchdog = Watchdog(child.pid, log.fileno(), timeout)
-            _running.add(child.pid)
-            watchdog.start()
-            _, status, usage = os.wait4(child.pid, 0)
-            watchdog.finished.set()
-            watchdog.join()
-            _running.discard(child.pid)
-            _end_group(child.pid)
-            child.returncode = os.waitstatus_to_exitcode(status)
-            log.seek(0)
-            output = log.read().decode(errors="replace")
-        self.output += output + watchdog.verdict
-        self.cpu_seconds += usage.ru_utime + usage.ru_stime
-        return child.returncode, output
+        """Runs a command and returns its exit code and output."""
+        done = execute(command, cwd, {**self.env, **(env or {})}, harness, timeout)
+        self.output += done.output
+        add_costs(self.costs, done.costs)
+        return done.code, done.output
 
     def test(
         self,
@@ -125,15 +65,16 @@ class Result:
         env: Mapping[str, str] | None = None,
         *,
         timeout: int = 0,
+        harness: Harness | None = None,
         may_be_empty: bool = False,
     ) -> None:
         """Runs a command and counts the tests that it reports. A command that reports none is one test."""
-        code, output = self.run(command, cwd, env, timeout)
+        code, output = self.run(command, cwd, env, timeout, harness or Harness(name=self.name))
         rust = [(int(passed), int(failed)) for passed, failed in RUST_RESULT.findall(output)]
         python = [int(count) for count in PYTHON_RESULT.findall(output)]
         skipped = skips.find(output)
         self.skips += skipped
-        if not rust and not python:
+        if not rust and not python and harness not in (LIBTEST, UNITTEST):
             # A script that left something out has not shown what its exit code claims.
             if code != 0 or not skipped:
                 self.check(code == 0, f"exit code {code}")
@@ -143,8 +84,17 @@ class Result:
         failed = sum(failed for _, failed in rust)
         self.passed += passed
         self.failed += failed
-        if not failed and (code != 0 or not (passed or skipped or may_be_empty)):
+        has_ended_early = code != 0 or not (rust or python)
+        if not failed and (has_ended_early or not (passed or skipped or may_be_empty)):
             self.check(False, f"exit code {code}, {passed} tests passed")
+
+    def include(self, other: "Result") -> None:
+        """Adds the result of commands that another thread ran for this part."""
+        self.output += other.output
+        self.passed += other.passed
+        self.failed += other.failed
+        self.skips += other.skips
+        add_costs(self.costs, other.costs)
 
     def skip(self, test: str, reason: str) -> None:
         """Counts one test that cannot run on this machine."""
@@ -175,6 +125,8 @@ class Part:
     alone: bool = field(default=False, kw_only=True)
     # The runner builds nothing for it.
     static: bool = field(default=False, kw_only=True)
+    # Runs Cargo on the target folder.
+    compiles: bool = field(default=False, kw_only=True)
     # Runs tests of another part again, such as on another server release.
     repeat: bool = field(default=False, kw_only=True)
     # The Rust test program that it runs.
@@ -183,6 +135,10 @@ class Part:
     needs_no_server: bool = field(default=False, kw_only=True)
     # False if none of its tests has the text of T in its name.
     may_match: bool = field(default=True, kw_only=True)
+    # The Python modules of its tests.
+    modules: Sequence[str] = field(default=(), kw_only=True)
+    # Variables for all its commands.
+    env: Mapping[str, str] = field(default_factory=dict, kw_only=True)
 
     def is_named(self, name: str) -> bool:
         """Returns whether a name is that of this part or of a group above it."""
@@ -191,7 +147,8 @@ class Part:
 
 def run_part(part: Part) -> Result:
     """Runs a part. Prints one line if it passes, and all its output if it fails or VERBOSE is set."""
-    result, started = Result(part.name), time.monotonic()
+    result = Result(part.name, env=part.env)
+    started = time.monotonic()
     try:
         part.work(result)
     # A failed installation of packages exits with its output.
@@ -200,7 +157,7 @@ def run_part(part: Part) -> Result:
     result.seconds = time.monotonic() - started
     if os.environ.get("CI") == "true":
         result.fail_unassigned_skips()
-    if result.is_empty:
+    if result.is_empty or interrupted.is_set():
         return result
     verdict = "FAILED" if result.failed else "ok" if result.passed or not result.skips else "skip"
     details = f"{result.output.rstrip()}\n" if result.failed or os.environ.get("VERBOSE") else ""
@@ -210,34 +167,13 @@ def run_part(part: Part) -> Result:
     return result
 
 
-def run_parts(parts: Sequence[Part], jobs: int, on_result: Callable[[Result], None] | None = None) -> list[Result]:
-    """Starts the parts in order, `jobs` at a time, and then those that run alone. A failure stops nothing."""
-
-    def run(part: Part) -> Result:
-        result = run_part(part)
-        # An interrupted script may exit with 0 before it has finished.
-        if on_result and not _interrupted.is_set():
-            on_result(result)
-        return result
-
-    with ThreadPoolExecutor(jobs) as pool:
-        try:
-            results = list(pool.map(run, [part for part in parts if not part.alone]))
-            return results + [pool.submit(run, part).result() for part in parts if part.alone]
-        except KeyboardInterrupt:
-            # Each command has its own process group, which the terminal's signal does not reach.
-            _interrupted.set()
-            pool.shutdown(wait=False, cancel_futures=True)
-            for group in list(_running):
-                _signal(group, signal.SIGINT)
-            raise
-
-
 def summary(results: Sequence[Result]) -> str:
-    """Returns the slowest parts, the skipped tests, the failed parts and the totals."""
+    """Returns the costliest parts and tests, the skipped tests, the failed parts and the totals."""
     results = [result for result in results if not result.is_empty]
-    slowest = sorted(results, key=lambda result: result.seconds, reverse=True)[:10]
-    lines = ["Slowest parts:", *(f"{result.seconds:8.1f} s  {result.name}" for result in slowest), ""]
+    parts = {result.name: Cost(result.seconds, result.cpu_seconds) for result in results}
+    tests = {f"{result.name}: {test}": cost for result in results for test, cost in result.costs.items()}
+    lines = ["Costliest parts:", *costliest(parts, 10), "", "Costliest tests:", *costliest(tests, 10), ""]
+
     skipped = [describe(result.name, skip) for result in results for skip in result.skips]
     if skipped:
         lines += ["Skipped:", *skipped, ""]
@@ -252,18 +188,3 @@ def describe(part: str, skip: Skip) -> str:
     """Returns the summary's line for a skipped test."""
     other = skips.assigned_part(part, skip)
     return f"  {part}: {skip.test}: {skip.reason}" + (f" (runs in {other})" if other else "")
-
-
-def _end_group(group: int) -> None:
-    deadline = time.monotonic() + CLEANUP_SECONDS
-    while _signal(group, 0) and time.monotonic() < deadline:
-        time.sleep(0.1)
-    _signal(group, signal.SIGKILL)
-
-
-def _signal(group: int, number: int) -> bool:
-    try:
-        os.killpg(group, number)
-    except (ProcessLookupError, PermissionError):
-        return False
-    return True

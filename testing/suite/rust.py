@@ -1,25 +1,26 @@
 """Turns the workspace's test programs into parts, without building them.
 
-`make test` runs what plain `cargo test` runs. Ignored tests, and packages that are not default members, run later.
+Unless they declare a tier, ignored tests run in the full tier.
+Packages that are not default members run in the system tier or later.
 """
 
 import re
 import subprocess
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 from testing.suite import declarations, needs, rust_names
+from testing.suite.command import LIBTEST
 from testing.suite.declarations import Declaration, Selection
 from testing.suite.runner import Part, Result
 from testing.suite.tiers import Tier
 from testing.support import cargo
 from testing.support.cargo import Target
 
-# Many tests wait for sockets and timers, so more of them run at once than there are cores.
-THREADS = "4"
 DOC_EXAMPLE = re.compile(r"^\s*//[/!].*```", re.M)
 
 # The test programs that have been built.
@@ -47,7 +48,14 @@ def parts(text: str = "") -> list[Part]:
 
 def first_tier(target: Target) -> Tier:
     """Returns the tier of a target's tests that are not ignored."""
-    return Tier.TEST if target.is_default_member else Tier.SYSTEM
+    declared = declarations.read(target.root) if target.kind == "test" else []
+    tiers = [each.tier for each in declared if is_for_whole_program(each)]
+    return max([*tiers, Tier.TEST if target.is_default_member else Tier.SYSTEM])
+
+
+def is_for_whole_program(declared: Declaration) -> bool:
+    """Returns whether a line of a program's first file describes all its tests."""
+    return not (declared.part or declared.only or declared.repeat)
 
 
 def declared_in(target: Target) -> list[Declaration]:
@@ -55,7 +63,8 @@ def declared_in(target: Target) -> list[Declaration]:
     if target.kind != "test":
         return [Declaration(part=target.kind)]
     root = target.root
-    declared = declarations.read(root)
+    # `first_tier` applies the tier of the whole program.
+    declared = [replace(it, tier=Tier.TEST) if is_for_whole_program(it) else it for it in declarations.read(root)]
     for path in sorted(set(root.parent.rglob("*.rs")) - {root}) if root.name == "main.rs" else []:
         module = "::".join(path.relative_to(root.parent).with_suffix("").parts).removesuffix("::mod")
         for each in declarations.read(path, Declaration(part=module.replace("::", "-"))):
@@ -67,7 +76,7 @@ def way_to_run(declared: Declaration, is_ignored: bool) -> Declaration:
     """Returns the part and the needs of a declaration's ignored tests, or of its other tests."""
     way = replace(declared, only=(), skip=(), server=False)
     if way.tier is Tier.TEST:
-        return replace(way, part=f"{way.part}/ignored".lstrip("/"), tier=Tier.SYSTEM) if is_ignored else way
+        return replace(way, part=f"{way.part}/ignored".lstrip("/"), tier=Tier.FULL) if is_ignored else way
     return way if is_ignored or way.repeat else Declaration()
 
 
@@ -104,7 +113,8 @@ def doctests(target: Target, text: str) -> Iterator[Part]:
 
     if target.has_doctests and any(map(DOC_EXAMPLE.search, rust_names.sources(target.root))):
         name = f"cargo/{target.folder.name}/doc"
-        yield Part(name, work, tier=first_tier(target), static=True, needs_no_server=True, may_match=not text)
+        tier = first_tier(target)
+        yield Part(name, work, tier=tier, static=True, compiles=True, needs_no_server=True, may_match=not text)
 
 
 def listed(executable: str | Path, *flags: str) -> list[str]:
@@ -120,7 +130,19 @@ def run(target: Target, shares: Sequence[Share], declaration: Declaration, text:
     tests = [it for it in listed(executable) if text in it and any(share.has(it, it in ignored) for share in shares)]
     if hidden := [test for test in tests if not rust_names.may_have(target.root, test)]:
         result.check(False, f"T= cannot find {hidden} in the source; extend testing/suite/rust_names.py")
-    if tests and (env := needs.environment(declaration, result)) is not None:
-        options = ["--test-threads", THREADS, "--include-ignored", "--exact"]
-        command = [*needs.priority(declaration), executable, *options, *tests]
-        result.test(command, target.folder, {**env, "HW_COUNTS_SKIPS": "1"}, timeout=declaration.timeout)
+    if not tests or (env := needs.environment(declaration, result)) is None:
+        return
+
+    # Each process runs one test at a time, so all CPU that it and its servers use belongs to that test.
+    command = [executable, "--test-threads=1", "--include-ignored", "--exact"]
+    variables = {**result.env, **env, "HW_COUNTS_SKIPS": "1"}
+    count = min(declaration.processes, len(tests))
+
+    def run_shard(first: int) -> Result:
+        shard = Result(result.name, env=variables)
+        shard.test([*command, *tests[first::count]], target.folder, timeout=declaration.timeout, harness=LIBTEST)
+        return shard
+
+    with ThreadPoolExecutor(count) as pool:
+        for shard in pool.map(run_shard, range(count)):
+            result.include(shard)

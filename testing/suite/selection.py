@@ -1,15 +1,39 @@
 """Decides which parts a command runs, before anything is built."""
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 
 from testing.suite.runner import Part
 from testing.suite.tiers import Tier
 
+SYNONYMS = {"cut over": "cutover", "mariadb": "mysql", "postgresql": "postgres", "sql server": "sqlserver"}
 
-def of_tier(available: Sequence[Part], tier: Tier) -> list[Part]:
-    """Returns the parts that a tier's command runs."""
-    return [part for part in available if tier in (part.tier, Tier.FULL)]
+
+def of_tiers(available: Sequence[Part], tiers: Collection[Tier]) -> list[Part]:
+    """Returns the parts of some tiers. The full tier includes the others."""
+    return [part for part in available if part.tier in tiers or Tier.FULL in tiers]
+
+
+def of_subjects(available: Sequence[Part], subjects: Sequence[str]) -> list[Part]:
+    """Returns the parts in whose names, folders or files a word starts with one of the subjects."""
+
+    def words(text: str) -> str:
+        text = re.sub(r"[\W_]+", " ", f" {text.lower()}")
+        for synonym, word in SYNONYMS.items():
+            text = text.replace(synonym, word)
+        return text
+
+    def is_about(part: Part, subject: str) -> bool:
+        return subject[0].isalnum() and any(words(subject) in words(text) for text in (part.name, *part.modules))
+
+    for subject in subjects:
+        if not any(is_about(part, subject) for part in available):
+            crates = {part.target.folder.name for part in available if part.target}
+            folders = {module.split(".")[2] for part in available for module in part.modules if ".e2e." in module}
+            known = sorted({name.replace("_", "-") for name in crates | folders})
+            raise ValueError(f"nothing in these tiers is about {subject}; their subjects include {', '.join(known)}")
+    return [part for part in available if any(is_about(part, subject) for subject in subjects)]
 
 
 def named(available: Sequence[Part], name: str) -> list[Part]:
@@ -20,21 +44,21 @@ def named(available: Sequence[Part], name: str) -> list[Part]:
     raise ValueError(f"there is no part {name}; choose from {', '.join(get_close_matches(name, known, 5) or known)}")
 
 
-def of_names(available: Sequence[Part], names: Sequence[str], tier: Tier) -> list[Part]:
-    """Returns the named parts, and those of the tier below them. A group without any gives its first tier instead."""
+def of_names(available: Sequence[Part], names: Sequence[str], tiers: Collection[Tier]) -> list[Part]:
+    """Returns the named parts, and those of the tiers below them. A group without any gives its first tier."""
     selected: set[str] = set()
     for name in names:
         group = named(available, name)
-        members = of_tier(group, tier) or of_tier(group, min(part.tier for part in group))
+        members = of_tiers(group, tiers) or of_tiers(group, [min(part.tier for part in group)])
         selected.update([name], (part.name for part in members))
     return [part for part in available if part.name in selected]
 
 
-def of_text(available: Sequence[Part], names: Sequence[str], tier: Tier) -> list[Part]:
+def of_text(available: Sequence[Part], names: Sequence[str], tiers: Collection[Tier]) -> list[Part]:
     """Returns the parts that may have a test with the text of T in its name."""
     within = {part.name for name in names for part in named(available, name)}
     found = [part for part in available if part.may_match and (not names or part.name in within)]
-    if tier is Tier.FULL:
+    if Tier.FULL in tiers:
         return found
     # A short word must not start further server releases, mutation tests or floods.
     found = [part for part in found if not part.repeat or part.name in names]

@@ -1,6 +1,6 @@
 //! Client tests against a scripted broker, the embedded broker and Apache Kafka.
 
-// suite: part=apache only=apache full
+// suite: part=apache only=apache full processes=2
 
 #![allow(
     clippy::unwrap_used,

@@ -1,6 +1,8 @@
 //! Integration tests of the Oracle source against a simulated database, and tests of its redo SQL
 //! parser.
 
+// suite: system
+
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, reason = "tests")]
 
 mod conformance;

@@ -1,6 +1,8 @@
 //! Differential tests that compare Highwater's converters, transforms and predicates with Kafka
 //! Connect's. They share one binary so that the JVM starts only once.
 
+// suite: part=jvm full processes=1
+
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "tests")]
 
 mod avro;

@@ -1,7 +1,7 @@
 //! Compares Highwater with Apache Kafka: both receive identical requests and must return the same
 //! responses. All these tests share one Kafka node.
 
-// suite: full
+// suite: full processes=1
 
 mod administration;
 mod batches;

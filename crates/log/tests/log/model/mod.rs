@@ -6,7 +6,7 @@
 //! `HW_CASES` sets the number of histories, `HW_SEED` selects different ones, and `HW_HISTORY` runs
 //! a single one.
 
-// suite: background timeout=3600
+// suite: processes=2 timeout=3600
 
 mod catalog;
 mod client;

@@ -5,7 +5,7 @@ import unittest
 from collections import Counter
 from unittest import mock
 
-from testing.suite import preparation, python, run, selection
+from testing.suite import history, preparation, python, run, selection
 from testing.suite.runner import Part
 from testing.suite.tiers import Tier
 from testing.support import cargo
@@ -34,18 +34,38 @@ class Choices(unittest.TestCase):
             (["x/slow"], Tier.TEST, ["x/slow"]),
             (["z"], Tier.TEST, ["z/style"]),
         ):
-            self.assertEqual(names(selection.of_names(PARTS, asked, tier)), expected)
+            self.assertEqual(names(selection.of_names(PARTS, asked, [tier])), expected)
         with self.assertRaisesRegex(ValueError, "there is no part y"):
-            selection.of_names(PARTS, ["x", "y"], Tier.TEST)
+            selection.of_names(PARTS, ["x", "y"], [Tier.TEST])
 
     def test_a_text_selects_the_full_tier_only_if_no_other_has_it(self):
-        self.assertEqual(names(selection.of_text(PARTS, ["x", "xy"], Tier.TEST)), ["x", "x/browser"])
-        self.assertEqual(names(selection.of_text(PARTS[2:4], [], Tier.TEST)), ["x/slow"])
-        self.assertEqual(names(selection.of_text(PARTS, ["x/again"], Tier.TEST)), ["x/again"])
-        self.assertIn("x/again", names(selection.of_text(PARTS, [], Tier.FULL)))
+        self.assertEqual(names(selection.of_text(PARTS, ["x", "xy"], [Tier.TEST])), ["x", "x/browser"])
+        self.assertEqual(names(selection.of_text(PARTS[2:4], [], [Tier.TEST])), ["x/slow"])
+        self.assertEqual(names(selection.of_text(PARTS, ["x/again"], [Tier.TEST])), ["x/again"])
+        self.assertIn("x/again", names(selection.of_text(PARTS, [], [Tier.FULL])))
+
+    def test_a_subject_is_the_start_of_a_word_in_a_name_or_a_path(self):
+        parts = [
+            Part("cargo/sql-sink/lib", print),
+            Part("letters", print, modules=["testing.e2e.sql_sink.test_letters"]),
+            Part("mysql-sink", print),
+        ]
+        self.assertEqual(selection.of_subjects(parts, ["sql-sink"]), parts[:2])
+        self.assertEqual(selection.of_subjects(parts, ["letter", "MariaDB"]), parts[1:])
+        for unknown in ("ink", "?"):
+            with self.assertRaisesRegex(ValueError, "subjects include sql-sink"):
+                selection.of_subjects(parts, ["mysql", unknown])
+
+    def test_new_parts_start_first_and_then_the_longest(self):
+        self.assertEqual(
+            names(history.longest_first(PARTS[:3], {"x": 1, "x/browser": 9})), ["x/slow", "x/browser", "x"]
+        )
 
 
 class Repository(unittest.TestCase):
+    def setUp(self):
+        self.enterContext(mock.patch.dict(os.environ, TIERS="", SUBJECT=""))
+
     def built(self, command="test", parts=(), text="", crate=""):
         """Returns the test programs and other programs that a command builds."""
         built = set()
@@ -94,3 +114,12 @@ class Repository(unittest.TestCase):
     def test_the_parts_have_different_names(self):
         counts = Counter(names(run.select("full", [], "")))
         self.assertEqual([name for name, count in counts.items() if count > 1], [])
+
+    def test_several_tiers_share_one_queue(self):
+        separately = [name for tier in ("test", "lint", "system") for name in names(run.select(tier, [], ""))]
+        os.environ["TIERS"] = "test,lint,system"
+        self.assertCountEqual(names(run.select("test", [], "")), separately)
+
+        os.environ["TIERS"] = "test,sytem"
+        with self.assertRaisesRegex(ValueError, "TIERS may list"):
+            run.select("test", [], "")

@@ -81,7 +81,8 @@ class Resuming(unittest.TestCase):
         self.enterContext(mock.patch.object(run.parts, "TOOLS", [Part(name, self.work) for name in "abc"]))
         self.enterContext(mock.patch.object(run.python, "parts", lambda _: []))
         self.enterContext(mock.patch.object(rust, "parts", lambda _: []))
-        self.enterContext(mock.patch.object(run, "preparation"))
+        self.enterContext(mock.patch.multiple(run.preparation, install=mock.DEFAULT, build=mock.DEFAULT))
+        self.enterContext(mock.patch.object(run.history, "RECORD", Path(folder, "costs")))
 
     def work(self, result):
         self.ran.append((result.name, os.environ["HW_SEED"]))

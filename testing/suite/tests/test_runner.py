@@ -6,7 +6,7 @@ import threading
 import unittest
 from unittest import mock
 
-from testing.suite import runner
+from testing.suite import command, runner, scheduler
 from testing.suite.runner import Part, Result
 
 
@@ -34,8 +34,14 @@ class Counting(unittest.TestCase):
         ):
             self.assertEqual(counts(script)[1], 1, script)
 
+    def test_a_harness_that_exits_before_its_totals_fails(self):
+        for harness in (command.LIBTEST, command.UNITTEST):
+            result = Result("part")
+            result.test(["printf", "test a ... "], harness=harness, may_be_empty=True)
+            self.assertEqual((result.passed, result.failed), (0, 1))
+
     def test_a_command_that_hangs_fails(self):
-        with mock.patch.object(runner, "TIMEOUT_SECONDS", 0.001):
+        with mock.patch.object(command, "TIMEOUT_SECONDS", 0.001):
             self.assertEqual(counts("sleep 3600"), (0, 1))
 
 
@@ -48,6 +54,35 @@ class Scheduling(unittest.TestCase):
             *(Part(name, lambda _: both.wait()) for name in ("a", "b")),
         ]
         with contextlib.redirect_stdout(io.StringIO()):
-            results = runner.run_parts(parts, 2)
+            results = scheduler.run_parts(parts, 2, mock.Mock(), mock.Mock())
         self.assertEqual([result.name for result in results], ["missing", "a", "b", "alone"])
         self.assertTrue(runner.summary(results).endswith("PARTS=missing\n1 passed, 1 failed, 0 skipped"))
+
+    def test_static_parts_run_during_the_build_and_the_compiler_beside_the_tests(self):
+        pair = threading.Barrier(2, timeout=120)
+        built = threading.Event()
+
+        def build():
+            pair.wait()
+            built.set()
+
+        def after_the_build(result):
+            result.check(built.is_set(), "started before the build ended")
+            pair.wait()
+
+        parts = [
+            Part("clippy", after_the_build, static=True, compiles=True),
+            Part("test", after_the_build),
+            Part("docs", lambda _: pair.wait(), static=True),
+        ]
+        with contextlib.redirect_stdout(io.StringIO()):
+            results = scheduler.run_parts(parts, 1, build, mock.Mock())
+        self.assertEqual([result.name for result in results if result.passed], ["clippy", "test"])
+
+    def test_no_test_runs_after_a_failed_build(self):
+        self.addCleanup(command.interrupted.clear)
+        work = mock.Mock()
+        with self.assertRaisesRegex(ValueError, "no build"):
+            scheduler.run_parts([Part("test", work)], 1, mock.Mock(side_effect=ValueError("no build")), mock.Mock())
+        work.assert_not_called()
+        self.assertRaises(InterruptedError, counts, "true")

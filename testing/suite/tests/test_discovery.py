@@ -7,7 +7,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from testing.suite import python, runner, rust
+from testing.suite import command, python, rust
 from testing.suite.runner import Result
 from testing.suite.tiers import Tier
 from testing.support.cargo import Target
@@ -65,6 +65,13 @@ class Python(Files):
         tiers = {part.name: part.tier for part in python.parts("", self.folder / "sample")}
         self.assertEqual(tiers, {"area": Tier.TEST, "area/system": Tier.SYSTEM})
 
+    def test_each_test_has_a_cost(self):
+        self.write("sample/test_file.py", TESTS)
+        (result,) = self.results("Fast").values()
+        self.assertCountEqual(
+            result.costs, ["(fixtures)", "sample.test_file.Fast.test_one", "sample.test_file.Fast.test_two"]
+        )
+
     def test_a_file_that_cannot_be_imported_fails(self):
         self.write("sample/test_file.py", "# suite: only=x\nimport absent")
         self.assertTrue(all(result.failed for result in self.results().values()))
@@ -76,7 +83,7 @@ class Python(Files):
         self.assertRegex(result.output, r"(?s)FAIL: test_hang.*exceeded its time limit")
 
     def test_a_misspelt_declaration_is_an_error(self):
-        for words in ("ful", "full=yes", "part", "timeout=soon"):
+        for words in ("ful", "full=yes", "part", "timeout=soon", "processes=0"):
             self.write("sample/test_file.py", f"# suite: {words}")
             with self.assertRaisesRegex(ValueError, "test_file.py: bad suite comment"):
                 self.results()
@@ -88,12 +95,14 @@ class Rust(Files):
         target = Target("crate", "test", "main", self.folder / "main.rs", Path("crate"), **target)
         self.enterContext(mock.patch.object(rust, "listed", lambda _, *only: ignored if only else [*tests, *ignored]))
         self.enterContext(mock.patch.dict(rust.executables, {target: ""}))
-        self.result, found = mock.Mock(), {}
+        test = self.enterContext(mock.patch.object(Result, "test"))
+        self.result = mock.Mock(env={})
+        found = {}
         for part in rust.parts_of(target):
-            self.result.test.reset_mock()
+            test.reset_mock()
             part.work(self.result)
-            for call in self.result.test.call_args_list:
-                found[part.name] = (part.tier, [word for word in call.args[0] if "::" in word])
+            if ran := sorted(word for call in test.call_args_list for word in call.args[0] if "::" in word):
+                found[part.name] = (part.tier, ran)
         return found
 
     def test_a_module_declares_only_its_own_tests(self):
@@ -101,13 +110,24 @@ class Rust(Files):
         self.write("slow/mod.rs", '// suite: full\n#[ignore = "slow"]')
         expected = {
             "cargo/crate": (Tier.TEST, ["new::a"]),
-            "cargo/crate/ignored": (Tier.SYSTEM, ["new::slow::c", "new::d"]),
+            "cargo/crate/ignored": (Tier.FULL, ["new::d", "new::slow::c"]),
             "cargo/crate/18": (Tier.FULL, ["new::a", "new::d"]),
             "cargo/crate/slow": (Tier.FULL, ["slow::b"]),
         }
         self.assertEqual(self.ran(["new::a"], ["slow::b", "new::slow::c", "new::d"]), expected)
 
-    def test_the_first_tier_runs_what_plain_cargo_runs(self):
+    def test_a_program_may_declare_a_later_tier(self):
+        self.write("main.rs", '// suite: server system\n#[ignore = "slow"]')
+        expected = {"cargo/crate": (Tier.SYSTEM, ["new::a"]), "cargo/crate/ignored": (Tier.FULL, ["new::b"])}
+        self.assertEqual(self.ran(["new::a"], ["new::b"]), expected)
+
+    def test_each_test_runs_in_exactly_one_process(self):
+        self.write("main.rs", "")
+        for count in range(1, 10):
+            tests = [f"new::t{number}" for number in range(count)]
+            self.assertEqual(self.ran(tests), {"cargo/crate": (Tier.TEST, tests)})
+
+    def test_the_tier_of_some_tests_applies_only_if_they_are_ignored(self):
         self.write("main.rs", "// suite: part=slow only=slow:: full")
         self.assertEqual(self.ran(["slow::a"]), {"cargo/crate": (Tier.TEST, ["slow::a"])})
         self.assertEqual(self.ran(["new::a"], is_default_member=False), {"cargo/crate": (Tier.SYSTEM, ["new::a"])})
@@ -120,11 +140,10 @@ class Rust(Files):
         self.result.check.assert_called_once_with(False, mock.ANY)
 
     def test_a_test_that_hangs_fails_by_name(self):
-        notice = "has been running for over 60 seconds"
-        script = f"printf 'test a {notice}\\ntest b {notice}\\ntest a ... ok\\n'; exec sleep 900"
+        script = "printf 'test a ... ok\\ntest b ... '; exec sleep 900"
         result = Result("part")
-        with mock.patch.object(runner, "TEST_TIMEOUT_SECONDS", 0.01):
-            result.test(["sh", "-c", script])
+        with mock.patch.object(command, "TEST_TIMEOUT_SECONDS", 0.01):
+            result.test(["sh", "-c", script], harness=command.LIBTEST)
         self.assertEqual(result.failed, 1)
         self.assertIn("because b exceeded its time limit", result.output)
 
