@@ -58,6 +58,19 @@ class Imports(unittest.TestCase):
             with self.subTest(entry.module):
                 self.assertEqual([test.id() for test in loader.flatten(suite) if not entry.may_have(test.id())], [])
 
+    def test_the_declarations_name_real_tests_and_leave_none_out(self):
+        """Otherwise, renaming a test would silently take it out of CI."""
+        unit_tests = [entry for entry in python.entries() if not entry.is_script]
+        for module in sorted({entry.module for entry in unit_tests}):
+            suite = unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(module))
+            tests = [test.id() for test in loader.flatten(suite)]
+            declared = [entry.declaration for entry in unit_tests if entry.module == module]
+
+            unknown = [text for each in declared for text in each.only if not any(text in test for test in tests)]
+            left_out = [test for test in tests if not any(each.selection.has(test) for each in declared)]
+            with self.subTest(module):
+                self.assertEqual((unknown, left_out), ([], []))
+
     def test_every_script_can_be_imported(self):
         for path in SCRIPTS:
             with self.subTest(path.name):

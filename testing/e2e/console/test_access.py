@@ -1,5 +1,7 @@
 """Logins, roles, grants, masks and form tokens."""
 
+# suite: part=console/path only=has_a_secret system
+
 import re
 
 from testing.e2e.console.console_test import ConsoleTest, Shop, button, expect, link

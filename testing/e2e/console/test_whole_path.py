@@ -4,7 +4,7 @@ One page does everything: it loads only the overview by its address, and every c
 test itself only plays the world outside, which is the databases and the receiver, and checks what arrives there.
 """
 
-# suite: part=console/build
+# suite: part=console/path system
 
 import json
 import re

@@ -1,7 +1,8 @@
 """`highwater replicate`, `verify` and the monitoring commands with an `iceberg:` target."""
 
+# suite: part=iceberg/recovery only=is_filled_again,cannot_take_the_tables,excluded_later
 # suite: part=iceberg/commands
-# suite: part=iceberg/commands-long only=.Long. full
+# suite: part=iceberg/commands-long only=.Long. skip=is_filled_again,cannot_take_the_tables,excluded_later full
 
 import json
 import re

@@ -1,3 +1,3 @@
 """Tests the client libraries for Python, TypeScript and Rust."""
 
-# suite: part=libraries setup=testing.e2e.libraries.programs:install
+# suite: part=libraries full setup=testing.e2e.libraries.programs:install

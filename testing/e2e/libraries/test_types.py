@@ -1,5 +1,7 @@
 """The Python library passes mypy's strict checks."""
 
+# suite: part=client-types static lint
+
 import sys
 import unittest
 

@@ -3,7 +3,7 @@
 PostgreSQL and MariaDB are real. Oracle and ServiceNow are SIMULATED. All tests share one server that requires a login.
 """
 
-# suite: part=offset-moves
+# suite: part=offset-moves full
 
 import json
 import re

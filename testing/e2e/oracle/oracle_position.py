@@ -3,7 +3,7 @@
 The source writes exactly once, so the trail must hold each change once, and those from the page's SCN on once more.
 """
 
-# suite: part=oracle-position
+# suite: part=oracle-position full
 
 import contextlib
 import json

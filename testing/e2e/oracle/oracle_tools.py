@@ -3,7 +3,7 @@
 What needs logs that are gone is tried in crates/oracle/tests/oracle/connector/operator_actions.rs, where they can be taken away.
 """
 
-# suite: part=oracle-tools
+# suite: part=oracle-tools full
 
 import json
 import pathlib

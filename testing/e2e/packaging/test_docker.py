@@ -4,7 +4,7 @@ Their SQL, settings and commands run against a real PostgreSQL and the real bina
 replaced. The image is not built, and nothing here tests Docker's networks, volumes or base images.
 """
 
-# suite: part=docker
+# suite: part=docker full
 
 import json
 import os

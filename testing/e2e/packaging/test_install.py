@@ -3,7 +3,7 @@
 The clients are built from copies, so nothing is written to the source tree or shared with other parts.
 """
 
-# suite: part=install
+# suite: part=install full
 
 import json
 import shutil

@@ -1,5 +1,6 @@
 """Restores, unlogged transactions, stalled replicas and failovers of MariaDB and MySQL."""
 
+# suite: part=recovery/mariadb only=a_crash_is_no_restore
 # suite: part=incidents-mariadb full
 # suite: part=incidents-mysql skip=earlier_doubt,doubt_starts,gap_during_a_repair mysql=8.4 repeat full
 

@@ -3,6 +3,7 @@
 The tests of a class share one MariaDB. Each has its own database, which is named after the test.
 """
 
+# suite: full
 # suite: part=remedies/mysql-setup only=.Setup. full
 # suite: part=remedies/mysql-gtids only=.PurgedGtids. mysql=8.4 full
 

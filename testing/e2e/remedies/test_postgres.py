@@ -1,6 +1,7 @@
 """Errors of the PostgreSQL source and of its topics. The tests of a class share one PostgreSQL server."""
 
 # Some of the setup errors need PostgreSQL 15, and one occurs only before 17.
+# suite: full
 # suite: part=remedies/postgres-setup only=.Setup. postgres=15 full
 
 import contextlib

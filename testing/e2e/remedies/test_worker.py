@@ -1,5 +1,7 @@
 """Errors of the worker, of converters and transforms, and of the file connectors."""
 
+# suite: full
+
 import json
 from pathlib import Path
 

@@ -3,7 +3,7 @@
 HW_CASES is the number of random tests for each column type, and HW_SEED selects them.
 """
 
-# suite: system
+# suite: full
 # suite: part=rules/row-images only=whole_row_images full
 # suite: part=rules/many only=agrees postgres=18 env=HW_CASES=60 full repeat
 # suite: part=rules/many-mysql only=.MySql. mysql=8.4 env=HW_CASES=60 full repeat

@@ -1,5 +1,7 @@
 """Streams and webhooks report the foreign key actions that MariaDB does not log."""
 
+# suite: full
+
 import json
 import tempfile
 import unittest

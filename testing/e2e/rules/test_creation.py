@@ -1,5 +1,7 @@
 """What pipeline files and commands say about new rules, and what their readers then get."""
 
+# suite: full
+
 import json
 
 from testing.e2e.pipelines.shop import ShopTest

@@ -1,5 +1,7 @@
 """The dead letters of a database target."""
 
+# suite: full
+
 import json
 
 from testing.e2e.sql_sink.sink_test import SinkTest

@@ -1,6 +1,6 @@
 """Pipelines whose configurations were written for Debezium, Apicurio's converters or Confluent's JDBC sink."""
 
-# suite: part=sql-sink/other-products
+# suite: part=sql-sink/other-products full
 
 import json
 

@@ -1,7 +1,8 @@
 """The SQL sink changes only the tables that its records name, and remembers which copies are incomplete."""
 
-# suite: part=sql-sink/postgres
-# suite: part=sql-sink/mariadb only=.MySql.
+# suite: part=sql-sink/postgres only=.Postgres.
+# suite: part=sql-sink/mariadb only=MySql.test_sweep_and_truncate,MySql.test_streamed_changes
+# suite: part=sql-sink/mariadb full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat
 
 import json

@@ -1,7 +1,8 @@
 """The SQL sink follows schema changes by the ids of tables and columns."""
 
-# suite: part=sql-sink/postgres
-# suite: part=sql-sink/mariadb only=.MySql.
+# suite: part=sql-sink/postgres only=.Postgres.
+# suite: part=sql-sink/mariadb only=MySql.test_columns_are_renamed,MySql.test_only_its_own,MySql.test_steps_that_a
+# suite: part=sql-sink/mariadb full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat
 
 from testing.e2e.sql_sink.sink_test import FOLLOW, FOLLOWED, WATCHFUL, SinkTest

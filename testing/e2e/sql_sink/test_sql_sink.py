@@ -1,7 +1,9 @@
 """The SQL sink against real servers. `Behaviour` runs once for each kind of target."""
 
-# suite: part=sql-sink/postgres
-# suite: part=sql-sink/mariadb only=.MySql.
+# suite: part=sql-sink/postgres only=.Postgres.
+# suite: part=sql-sink/mariadb only=MySql.test_operations,MySql.test_names_and_values,MySql.test_snapshot_deletes
+# suite: part=sql-sink/mariadb only=MySql.test_a_failed_transaction,MySql.test_a_replaced_task,MySql.test_the_source_is
+# suite: part=sql-sink/mariadb full
 # suite: part=sql-sink/mysql-8.4 only=.MySql. mysql=8.4 full repeat
 
 import json

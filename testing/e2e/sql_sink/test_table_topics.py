@@ -1,5 +1,7 @@
 """Tombstones and truncates on per-table topics, which have neither one writer nor one order."""
 
+# suite: full
+
 import json
 import shlex
 

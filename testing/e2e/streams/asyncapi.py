@@ -3,7 +3,7 @@
 The real server captures a SIMULATED Oracle, which has DDL, large objects and two redo threads, exactly once.
 """
 
-# suite: part=asyncapi
+# suite: part=asyncapi full
 
 import json
 import os

@@ -1,7 +1,7 @@
 """Runs `highwater cutover --check`, and the cut-over that follows it."""
 
-# suite: part=rehearsal
-# suite: part=rehearsal-long only=.Long. full
+# suite: part=cutover/rehearsal
+# suite: part=cutover/rehearsal-long only=.Long. full
 
 import json
 import re

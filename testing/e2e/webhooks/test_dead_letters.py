@@ -1,5 +1,7 @@
 """Failing rows, the limit of attempts, and the commands for a webhook's dead letters and requests."""
 
+# suite: full
+
 import json
 import threading
 import time

@@ -1,5 +1,7 @@
 """Requests, retries, batches and secrets of the HTTP sink, on the real server."""
 
+# suite: full
+
 import base64
 import email.utils
 import itertools

@@ -3,6 +3,8 @@
 A task counts as blocked after 30 s, so one test runs all kinds of failure side by side.
 """
 
+# suite: full
+
 import json
 import os
 import re

@@ -1,5 +1,7 @@
 """A transform on a trail works, is rejected, or is reported (rule U5)."""
 
+# suite: full
+
 import json
 from typing import ClassVar
 

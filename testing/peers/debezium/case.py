@@ -49,7 +49,7 @@ class Case:
     setup: str
     steps: Sequence[Step]
     config: Mapping[str, str] = field(default_factory=dict)
-    # Whether `make test` runs the case.
+    # Whether `--short` runs the case.
     short: bool = False
     # Whether keys and values are Avro.
     avro: bool = False

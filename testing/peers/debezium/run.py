@@ -9,8 +9,7 @@ Environment:
   COMPAT_TIMEOUT=n  seconds to wait for a record before a case fails (default 180)
 """
 
-# suite: part=debezium-short arguments=--short
-# suite: part=debezium full repeat
+# suite: part=debezium full
 
 import argparse
 import json
@@ -112,7 +111,7 @@ def write_records(folder: Path, scenarios: list[Scenario], captured: Captured, s
 def main() -> int:
     """Runs the comparison and returns the exit code."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--short", action="store_true", help="run only the cases of `make test`")
+    parser.add_argument("--short", action="store_true", help="run only the main cases")
     parser.add_argument("--record", type=Path, metavar="DIR", help="write DIR/CASE.jsonl and DIR/highwater/CASE.jsonl")
     parser.add_argument("--only-debezium", action="store_true", help="run only Debezium, and compare nothing")
     options = parser.parse_args()

@@ -1,6 +1,6 @@
 //! Tests of the real binary on Apache Kafka: startup, rejected logins and settings, and the doctor.
 
-// suite: part=apache full
+// suite: part=apache full processes=2
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

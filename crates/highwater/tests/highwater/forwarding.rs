@@ -1,7 +1,7 @@
 //! Request forwarding between servers on one Apache Kafka cluster, over mutual TLS with a private
 //! CA. Callers keep their certificate identity, and only servers may act on behalf of others.
 
-// suite: part=apache full
+// suite: part=apache full processes=2
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

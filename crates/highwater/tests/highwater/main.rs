@@ -1,6 +1,6 @@
 //! Integration tests that run the `highwater` binary as a separate process.
 
-// suite: server
+// suite: server system
 
 #![allow(
     unreachable_pub,

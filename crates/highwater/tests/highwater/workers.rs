@@ -4,7 +4,7 @@
 //! be lost, and no stored offset may move backwards. Only lines after the last stored offset may be
 //! repeated. With exactly-once delivery, no line may be repeated.
 
-// suite: part=apache full
+// suite: part=apache full processes=2
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;

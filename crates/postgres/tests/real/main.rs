@@ -2,7 +2,7 @@
 //!
 //! The tests share one server; each has its own database, slot and publication.
 
-// suite: server
+// suite: server system
 // suite: part=13 postgres=13 skip=debezium:: repeat full
 // suite: part=15 postgres=15 skip=debezium:: repeat full
 // suite: part=17 postgres=17 skip=debezium:: repeat full

@@ -1,7 +1,7 @@
 //! Integration tests with the broker, the embedded log and the worker in one process, and a fake
 //! source that records its calls.
 
-// suite: part=apache only=apache system
+// suite: part=apache only=apache full
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
 

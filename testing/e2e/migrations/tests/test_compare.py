@@ -1,6 +1,6 @@
 """Shows that the comparison can fail, on both databases, and that the histories reach every kind of step."""
 
-# suite: part=migrations/comparison
+# suite: part=migrations/comparison full
 
 import unittest
 

@@ -1,6 +1,6 @@
 """Short histories that once failed. `replay` prints them in this form."""
 
-# suite: part=migrations/known
+# suite: part=migrations/known full
 
 import unittest
 

@@ -1,6 +1,6 @@
 """Debezium's Oracle configurations, imported from a stand-in for Kafka Connect."""
 
-# suite: part=oracle-debezium
+# suite: part=oracle-debezium full
 
 import json
 import threading

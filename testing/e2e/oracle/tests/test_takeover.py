@@ -1,6 +1,6 @@
 """Takes over from a connector whose offset does not list the transactions in its journal."""
 
-# suite: part=oracle-takeover
+# suite: part=oracle-takeover full
 
 from testing.e2e.oracle.tests.pipeline import PipelineTest, RestError
 from testing.e2e.oracle.tests.test_offsets_and_recovery import changes_of

@@ -1,6 +1,8 @@
 //! Tests against librdkafka and the `kafka-protocol` crate. Both take minutes to compile, so this
 //! package is not a default member of the workspace.
 
+// suite: full
+
 #![allow(
     unreachable_pub,
     clippy::print_stdout,
