@@ -1,5 +1,6 @@
 """Installs Python and npm packages below the target folder, once for each set of packages."""
 
+import fcntl
 import os
 import shutil
 import subprocess
@@ -15,16 +16,18 @@ from testing.support.paths import target
 def prepared(name: str, make: Callable[[str], object]) -> str:
     """Returns a folder that `make` fills once. It is filled under another name, so an interruption leaves no half."""
     folder = os.path.join(target(), "clients", name)
-    if not os.path.exists(folder):
-        os.makedirs(os.path.dirname(folder), exist_ok=True)
+    os.makedirs(os.path.dirname(folder), exist_ok=True)
+
+    # Parts that start together would each install the same packages.
+    with open(f"{folder}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if os.path.exists(folder):
+            return folder
+
         fresh = tempfile.mkdtemp(prefix="making-", dir=os.path.dirname(folder))
         try:
             make(fresh)
             os.rename(fresh, folder)
-        except OSError:
-            # Another process may have finished first.
-            if not os.path.exists(folder):
-                raise
         finally:
             shutil.rmtree(fresh, ignore_errors=True)
     return folder
