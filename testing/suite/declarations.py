@@ -81,8 +81,13 @@ def parse(line: str, defaults: Declaration) -> Declaration:
 
 def read(path: Path, defaults: Declaration | None = None) -> list[Declaration]:
     """Returns the declarations in a file."""
+    text = path.read_text(encoding="utf-8")
+    # Most files have none, and this search is much faster than the pattern.
+    if " suite:" not in text:
+        return []
+
     try:
-        return [parse(line, defaults or Declaration()) for line in LINE.findall(path.read_text(encoding="utf-8"))]
+        return [parse(line, defaults or Declaration()) for line in LINE.findall(text)]
     except ValueError as error:
         raise ValueError(f"{path}: bad suite comment: {error}") from None
 

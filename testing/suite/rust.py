@@ -90,7 +90,7 @@ def parts_of(target: Target, text: str = "") -> Iterator[Part]:
     for each in declared:
         for is_ignored in (False, True):
             ways[way_to_run(each, is_ignored)].append(Share(each.selection, is_ignored))
-    ignores_any = any(re.search(r"\bignore( =|\])", source) for source in rust_names.sources(target.root))
+    ignores_any = any("ignore =" in source or "ignore]" in source for source in rust_names.sources(target.root))
     for way, shares in ways.items():
         if ignores_any or not all(share.is_ignored for share in shares):
             yield Part(

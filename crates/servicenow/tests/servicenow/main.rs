@@ -1,6 +1,8 @@
 //! Tests of the source and the sink against a simulated ServiceNow instance. They use a paused
 //! clock, so waits take no real time.
 
+// suite: system
+
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 mod access;

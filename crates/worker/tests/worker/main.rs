@@ -1,6 +1,7 @@
 //! Integration tests with the broker, the embedded log and the worker in one process, and a fake
 //! source that records its calls.
 
+// suite: system
 // suite: part=apache only=apache full
 
 #![expect(clippy::unwrap_used, reason = "a test may fail so")]
