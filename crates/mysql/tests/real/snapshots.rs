@@ -195,6 +195,8 @@ async fn each_snapshot_thread_has_a_connection() {
     // A named lock belongs to its connection, so each connection that reads a row takes another one.
     let condition = "id > 0 AND GET_LOCK(CONCAT('reader', CONNECTION_ID(), id * 0), 0)";
     pipeline.request(json!({"tables": ["t"], "where": condition})).await.unwrap();
+    // The request is stored before the status shows it, so `sync` may not wait for it.
+    pipeline.until(|it| it.changes().len() >= 100).await.unwrap();
     pipeline.sync().await.unwrap();
     let readers =
         "SELECT COUNT(IS_USED_LOCK(CONCAT('reader', id, 0))) FROM information_schema.PROCESSLIST";
