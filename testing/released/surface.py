@@ -49,6 +49,9 @@ OTHER_ROUTES = {
 # Metrics that appear only after a particular event or a delay.
 OCCASIONAL_METRICS = re.compile("_lag_|retention_used|kafka_errors|stream_closes")
 
+# The releases share most of their codes, and each question starts the binary.
+_explained: dict[str, bool] = {}
+
 
 def commands(server: Highwater, *path: str) -> dict[str, list[str]]:
     """Lists a command and its subcommands, each with its flags, environment variables and choices."""
@@ -63,6 +66,13 @@ def commands(server: Highwater, *path: str) -> dict[str, list[str]]:
         if name != "help":
             found |= commands(server, *path, name)
     return found
+
+
+def explains(server: Highwater, code: str) -> bool:
+    """Returns whether the binary knows an error code."""
+    if code not in _explained:
+        _explained[code] = server.try_cli("explain", code)[0] == 0
+    return _explained[code]
 
 
 def has_route(server: Highwater, route: str) -> bool:
@@ -156,7 +166,7 @@ def inspect(candidates: Json) -> Json:
         server_keys, topic_keys = candidates["server keys"].items(), candidates["topic keys"].items()
         return {
             "commands": commands(server),
-            "error codes": sorted(code for code in candidates["error codes"] if not server.try_cli("explain", code)[0]),
+            "error codes": sorted(code for code in candidates["error codes"] if explains(server, code)),
             "keys of every source and sink": common_connector_keys(server),
             "metrics named": sorted(named.union(reported)),
             "metrics shown": {name: each for name, each in reported.items() if not OCCASIONAL_METRICS.search(name)},
