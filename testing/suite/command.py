@@ -85,11 +85,16 @@ class Monitor(threading.Thread):
     def run(self) -> None:
         while not self.verdict and not self.finished.wait(POLL_SECONDS):
             if tests := self.read_markers():
-                self.timeline.advance(tests, Cost(self.elapsed(), sum(reaper.process_tree(self.pid).values())))
+                self.timeline.advance(tests, Cost(self.elapsed(), self.cpu_seconds()))
             self.verdict = self.exceeded_limit()
 
         if self.verdict:
             reaper.send(self.pid, signal.SIGTERM)
+
+    def cpu_seconds(self) -> float:
+        """Returns the command's CPU time so far."""
+        # A scan misses a process that ends meanwhile, which is likely at the end of a test.
+        return max(sum(reaper.process_tree(self.pid).values()) for _ in range(2))
 
     def elapsed(self) -> float:
         """Returns the seconds since the command started."""
@@ -118,8 +123,6 @@ class Monitor(threading.Thread):
 
     def finish(self, cpu_seconds: float) -> None:
         """Completes the timeline of a command that has ended."""
-        self.finished.set()
-        self.join()
         self.timeline.advance(self.read_markers(), Cost(self.elapsed(), cpu_seconds))
 
 
@@ -147,6 +150,11 @@ def execute(
 
         monitor = Monitor(child.pid, log.fileno(), harness, timeout)
         monitor.start()
+
+        # Until the process is reaped, the monitor can still read its times and signal it safely.
+        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+        monitor.finished.set()
+        monitor.join()
 
         _, status, usage = os.wait4(child.pid, 0)
         child.returncode = os.waitstatus_to_exitcode(status)
