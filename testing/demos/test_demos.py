@@ -1,6 +1,6 @@
 """Runs the demos as tests, and checks that their comparators notice damage."""
 
-# suite: part=demo only=.Postgres.test_passes timeout=3600
+# suite: part=demo only=.Postgres.test_passes full alone timeout=3600
 # suite: part=demo-apache only=.Postgres.test_on_apache_kafka full alone timeout=3600
 # suite: part=demo-damage only=.Postgres.test_notices_damage full timeout=3600
 # suite: part=nosuppress only=.Postgres.test_fails_without_suppression full

@@ -1,6 +1,6 @@
 """A snapshot of an empty PostgreSQL table is written with COPY, with the same result as the usual statements."""
 
-# suite: part=sql-sink/first-copy
+# suite: part=sql-sink/first-copy full
 
 import subprocess
 
