@@ -17,9 +17,10 @@ help:
 	@echo "make test           unit, property and kill tests on PostgreSQL and MariaDB"
 	@echo "make test T=text    only the tests whose names contain the text, of any tier"
 	@echo "make lint           formatters, clippy, type checkers and the manual's checks"
-	@echo "make test-system    browser, JVM peers, clients, demos, guide and packaging"
-	@echo "make test-full      all three with new seeds, more cases, peers and mutants"
-	@echo "make check-api      compare the crates' public items with the last release"
+	@echo "make test-system    sources, recovery, cut-over, Iceberg, the guide, a browser"
+	@echo "make test-full      all three with new seeds, and every other test;"
+	@echo "                    SUBJECT=iceberg runs one subject"
+	@echo "make check-api      compare the crates' public items with the releases"
 	@echo
 	@echo "make docs           build the manual in target/book"
 	@echo "make dist           build and test the release archive in target/dist"
