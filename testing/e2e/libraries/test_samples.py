@@ -76,10 +76,11 @@ class StallingProxy:
 
 class Pages(unittest.TestCase):
     def test_every_code_block_is_one_that_a_test_runs(self):
-        # The html block and the second sh block of the WebSocket page belong to test_browser.py.
+        # The html block and the second sh block of the WebSocket page belong to test_browser.py,
+        # and its yaml block to tutorial/test_pipeline_files.py.
         self.assertEqual({page: [language for language, _ in blocks(page)] for page in PAGES if blocks(page)}, {
             LIBRARY_PAGE: ["python", "ts", "rust", "sql", "python", "html"],
-            WEBSOCKET_PAGE: ["sh", "python", "js", "sh"],
+            WEBSOCKET_PAGE: ["yaml", "sh", "python", "js", "sh"],
             PROTOCOL_PAGE: ["json"] * 4,
         })  # fmt: skip
 
