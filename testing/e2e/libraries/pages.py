@@ -9,7 +9,7 @@ LIBRARY_PAGE = "applications/client-library.md"
 RECIPES_PAGE = "applications/client-recipes.md"
 WEBSOCKET_PAGE = "applications/websocket-client.md"
 PROTOCOL_PAGE = "reference/stream-protocol.md"
-PAGES = [LIBRARY_PAGE, WEBSOCKET_PAGE, PROTOCOL_PAGE, "reference/client-libraries.md"]
+PAGES = [LIBRARY_PAGE, WEBSOCKET_PAGE, PROTOCOL_PAGE, "reference/client-api.md"]
 DEFAULT_ADDRESS = "127.0.0.1:8083"
 
 
