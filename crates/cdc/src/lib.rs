@@ -45,8 +45,10 @@ pub mod decode;
 pub mod defaults;
 pub mod direct;
 pub mod encode;
+mod extra_rows;
 pub mod filter;
 pub mod generated;
+mod read_reason;
 pub mod repair;
 pub mod route;
 pub mod rules;
@@ -60,3 +62,11 @@ pub mod task;
 pub use change::{
     Cell, Change, FieldWriter, Op, Origin, Row, Scratch, SnapshotMark, SourceFields, ValueError,
 };
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::extra_rows::ExtraRowsFinding;
+    pub use crate::read_reason::{ReadReason, attach_hidden_rows, has_hidden_rows};
+    pub use crate::snapshot::progress::requested_reads;
+}

@@ -16,7 +16,7 @@ mod chunk;
 mod condition;
 mod engine;
 mod pending;
-mod progress;
+pub(crate) mod progress;
 mod settings;
 mod signal;
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::read_reason::ReadReason;
+
 /// The format version of the stored progress. No other version is accepted.
 const VERSION: u64 = 1;
 
@@ -39,6 +41,14 @@ pub struct Progress {
     /// Requests that wait for the running snapshot, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queued: Vec<QueuedSnapshot>,
+    /// The reason for each table's requested read, until that read delivers its last rows.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    requested: BTreeMap<String, ReadReason>,
+}
+
+/// Returns the reasons for the requested reads that have not ended, by table.
+pub const fn requested_reads(progress: &mut Progress) -> &mut BTreeMap<String, ReadReason> {
+    &mut progress.requested
 }
 
 /// A requested snapshot that has not started.
@@ -84,6 +94,7 @@ impl Default for Progress {
             baseline: false,
             last_baseline: None,
             queued: Vec::new(),
+            requested: BTreeMap::new(),
         }
     }
 }
@@ -205,7 +216,8 @@ impl Progress {
     pub fn end(&mut self) {
         let queued = std::mem::take(&mut self.queued);
         let last_baseline = self.last_baseline.take();
-        *self = Self { records: self.records, queued, last_baseline, ..Self::default() };
+        let requested = std::mem::take(&mut self.requested);
+        *self = Self { records: self.records, queued, last_baseline, requested, ..Self::default() };
     }
 
     /// Pauses or resumes the snapshot.

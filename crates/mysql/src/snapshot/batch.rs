@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::{CHANGES_REPLACED, MERGED_HEADER};
 use highwater_cdc::source::{
@@ -133,7 +134,15 @@ impl Batch {
     fn clean_up(&mut self, cx: &mut Context, cleanup: Cleanup) -> Result<()> {
         let point = self.job.cursor.began.clone().map(|began| began.point).unwrap_or_default();
         let mark = self.job.mark();
-        cleanup.op(&point).map_or(Ok(()), |op| self.record(cx, op, mark, false))
+        let Some(op) = cleanup.op(&point) else { return Ok(()) };
+        self.record(cx, op, mark, false)?;
+
+        if let Some(record) = cx.output.records.last_mut()
+            && cleanup != Cleanup::Truncate
+        {
+            ReadReason::of_job(&self.job).attach(record);
+        }
+        Ok(())
     }
 
     fn remove_extra_rows(&mut self, cx: &mut Context) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use highwater_cdc::internal::{ReadReason, requested_reads};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::new_id;
 use highwater_cdc::snapshot::{Refusal, Request, Signal};
@@ -92,7 +93,7 @@ impl<O: RecordOutput> Engine<O> {
         }
         let was_held = request == Request::Resume && self.release_held();
         let done = match request {
-            Request::Snapshot { tables, predicate } => return self.ask_for(&tables, predicate),
+            Request::Snapshot { tables, predicate } => return self.ask_for(id, &tables, predicate),
             Request::Baseline { tables } => return Ok(self.begin_baseline(id, &tables)),
             Request::RefreshTables => self.refresh_tables()?,
             Request::LogState => self.state(),
@@ -110,6 +111,7 @@ impl<O: RecordOutput> Engine<O> {
                 self.notify_progress("ABORTED", Vec::new());
                 self.give_up_tables(|_| true);
                 self.snapshots.progress.last_baseline = None;
+                requested_reads(&mut self.snapshots.progress).clear();
                 self.end_snapshot("stopped");
                 "The snapshot was stopped; the remaining rows will not be read.".to_owned()
             }
@@ -122,7 +124,12 @@ impl<O: RecordOutput> Engine<O> {
     /// If another snapshot is running, a request without a row filter is queued instead of
     /// rejected. The request must not be lost, because an operator may need it to recover changes
     /// from missing redo.
-    fn ask_for(&mut self, names: &[String], predicate: Option<String>) -> Result<Outcome, Stopped> {
+    fn ask_for(
+        &mut self,
+        id: &str,
+        names: &[String],
+        predicate: Option<String>,
+    ) -> Result<Outcome, Stopped> {
         let tables: Vec<_> = match names.iter().map(|name| self.captured_as(name)).collect() {
             Ok(tables) => tables,
             Err(refusal) => return Ok(Err(refusal)),
@@ -136,6 +143,7 @@ impl<O: RecordOutput> Engine<O> {
         let when = if is_running { "is queued after the snapshot that runs" } else { "begins" };
         let done = format!("A snapshot of {} {when}.", names.join(", "));
         let Some(predicate) = predicate else {
+            self.note_request(id, &names);
             self.add_pending(names);
             return Ok(Ok(done));
         };
@@ -151,6 +159,13 @@ impl<O: RecordOutput> Engine<O> {
         }
         self.change_snapshot(|it| it.progress.begin(Some(names), Some(predicate)));
         Ok(Ok(done))
+    }
+
+    /// Stores the reason for a request. Its tables join those that the source reads again by itself,
+    /// and only the requested reads may have an operator's consent to remove rows.
+    fn note_request(&mut self, id: &str, tables: &[String]) {
+        let reasons = tables.iter().map(|table| (table.clone(), ReadReason::of_request(id)));
+        self.change_snapshot(|it| requested_reads(&mut it.progress).extend(reasons));
     }
 
     /// Starts a baseline of the tables with these qualified names, unless a snapshot is due. The
@@ -184,6 +199,9 @@ impl<O: RecordOutput> Engine<O> {
         if !queued.contains(&new) {
             if queued.len() >= MAX_QUEUED {
                 return Err(Refusal::Rejected(format!("at most {MAX_QUEUED} snapshots can wait")));
+            }
+            if new.condition.is_none() {
+                self.note_request(&repair.id, &new.tables);
             }
             self.change_snapshot(|snapshots| snapshots.progress.queued.push(new));
         }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::internal::{ReadReason, requested_reads};
 use highwater_cdc::snapshot::{Progress, RowProgress, SnapshotEdge, SnapshotMode, Step};
 use highwater_cdc::source::Cleanup;
 use highwater_connector::SourceOffset;
@@ -73,6 +74,7 @@ impl<O: RecordOutput> Engine<O> {
         } else if has_marks {
             self.note_baseline(&chunk);
         }
+        let reason = self.read_reason(&chunk);
         let mut after = self.snapshots.progress.clone();
         chunk.advance(&mut after);
         let steps = chunk.steps(self.snapshots.progress.clone(), self.next_table(&after).is_none());
@@ -83,7 +85,7 @@ impl<O: RecordOutput> Engine<O> {
         for step in steps {
             match step {
                 Step::Advance(progress, Some(edge)) if has_marks => {
-                    self.pass_edge(&table, edge, progress, last_row.take())?;
+                    self.pass_edge(&table, edge, reason, progress, last_row.take())?;
                 }
                 Step::Advance(progress, _) => self.change_snapshot(|it| it.progress = progress),
                 Step::Row(row, index, mark, progress) => {
@@ -117,12 +119,37 @@ impl<O: RecordOutput> Engine<O> {
         Ok(())
     }
 
+    /// Returns the reason for the read that `chunk` is a part of. The last chunk uses up a request's
+    /// reason, so that no later read has its consent (rule R15).
+    fn read_reason(&mut self, chunk: &Chunk) -> ReadReason {
+        let progress = &mut self.snapshots.progress;
+        if progress.is_baseline() && repair::running(progress).is_none() {
+            return ReadReason::Baseline;
+        }
+        if !progress.is_scoped() {
+            return ReadReason::First;
+        }
+        if let Some(request) = progress.request() {
+            return ReadReason::of_request(request);
+        }
+        if progress.condition().is_some() {
+            return ReadReason::Change;
+        }
+
+        let table = chunk.table.to_string();
+        let requested = requested_reads(progress);
+        let reason =
+            if chunk.is_last { requested.remove(&table) } else { requested.get(&table).copied() };
+        reason.unwrap_or(ReadReason::Change)
+    }
+
     /// Begins or ends the snapshot of a whole table. `progress` is the progress after that, and
     /// `last_row` is the position of the chunk's last row so far.
     fn pass_edge(
         &mut self,
         table: &SnapshotTable<'_>,
         (edge, index): (SnapshotEdge, u64),
+        reason: ReadReason,
         progress: Progress,
         last_row: Option<RecordPosition>,
     ) -> Result<(), Stopped> {
@@ -142,9 +169,9 @@ impl<O: RecordOutput> Engine<O> {
             }
             Cleanup::BeginMark | Cleanup::EndMark => {
                 self.delivery.snapshot_edge((table, edge), index, layouts, &position, out)?;
-                if self.snapshots.progress.is_baseline()
-                    && let Some(mark) = out.last_mut()
-                {
+                let Some(mark) = out.last_mut() else { return Ok(()) };
+                reason.attach(mark);
+                if self.snapshots.progress.is_baseline() {
                     mark.headers.push((highwater_cdc::baseline::HEADER, "1".into()));
                     repair::running(&self.snapshots.progress).inspect(|it| it.address(mark));
                 }

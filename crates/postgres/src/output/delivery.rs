@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, NoRow, Warnings};
 use highwater_cdc::{Op, Origin, SnapshotMark, direct};
@@ -192,10 +193,19 @@ impl Delivery {
         &mut self,
         table: &Table,
         cleanup: Cleanup,
+        reason: ReadReason,
         stamp: &Stamp,
         items: &mut Vec<SourceItem>,
     ) -> Result<(), ConnectorError> {
-        cleanup.op(&stamp.position).map_or(Ok(()), |op| self.mark(table, op, stamp, items))
+        let Some(op) = cleanup.op(&stamp.position) else { return Ok(()) };
+        self.mark(table, op, stamp, items)?;
+
+        if let Some(SourceItem::Record(mark)) = items.last_mut()
+            && cleanup != Cleanup::Truncate
+        {
+            reason.attach(mark);
+        }
+        Ok(())
     }
 
     /// Appends the gap record that stands for a table's rows in a direct copy. `offer` is the id with

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{TableRead, after_last_row, before_first_row};
 use highwater_connector::{ConnectorError, Fact, SourceItem, TaskStore};
@@ -437,7 +438,7 @@ impl FirstReader {
                 .tracker
                 .change_snapshots(name, |it| it.first.iter_mut().for_each(|it| it.ranges.clear()));
             let cleanup = before_first_row(&delivery.output.settings, FIRST_READ);
-            delivery.clean_up(&table, cleanup, &self.stamp, items)?;
+            delivery.clean_up(&table, cleanup, ReadReason::First, &self.stamp, items)?;
         }
         self.notify_begun(name, delivery);
         delivery.flush_notifications(items);
@@ -474,7 +475,7 @@ impl FirstReader {
         let is_last = through == Through::Table;
         if is_last {
             let cleanup = after_last_row(&delivery.output.settings, FIRST_READ);
-            delivery.clean_up(&current.table, cleanup, &self.stamp, items)?;
+            delivery.clean_up(&current.table, cleanup, ReadReason::First, &self.stamp, items)?;
             if let Some(SourceItem::Record(end)) = items.last_mut().filter(|_| self.merges_changes)
             {
                 end.headers.push((MERGED_HEADER, "1".into()));

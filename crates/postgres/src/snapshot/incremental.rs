@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use highwater_cdc::SnapshotMark;
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::MERGED_HEADER;
 use highwater_cdc::source::{Cleanup, Ending, TableRead, after_last_row, before_first_row};
@@ -506,15 +507,12 @@ impl Incremental {
         if let Some(holder) = holder.filter(|holder| holder.table == description.table) {
             delivery.tracker.note_emptied(&holder);
         }
+        let reason = ReadReason::of_job(job);
         if !job.cursor.is_read {
-            delivery.clean_up(
-                &table,
-                before_first_row(&self.settings, read),
-                &stamp,
-                turn.items,
-            )?;
+            let begin = before_first_row(&self.settings, read);
+            delivery.clean_up(&table, begin, reason, &stamp, turn.items)?;
         }
-        delivery.clean_up(&table, cleanup, &stamp, turn.items)?;
+        delivery.clean_up(&table, cleanup, reason, &stamp, turn.items)?;
         let has_merged = job.cursor.has_merged && job.rows > 0 && cleanup == Cleanup::EndMark;
         if let Some(SourceItem::Record(end)) = turn.items.last_mut().filter(|_| has_merged) {
             end.headers.push((MERGED_HEADER, "1".into()));
@@ -674,7 +672,8 @@ fn begin(
     let has_key = table.schema.key_columns().next().is_some();
     let read = table_read(turn.delivery, &active.name, &active.identity, has_key);
     let cleanup = before_first_row(&turn.delivery.output.settings, read);
-    turn.delivery.clean_up(table, cleanup, stamp, turn.items)?;
+    let reason = ReadReason::of_job(&active.identity);
+    turn.delivery.clean_up(table, cleanup, reason, stamp, turn.items)?;
     if let Some(repair) = &active.repair {
         turn.delivery.removals(table, repair, stamp, turn.items)?;
     }

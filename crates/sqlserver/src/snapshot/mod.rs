@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::source::{Cleanup, Job, Stamp, TableRead, before_first_row};
 use highwater_cdc::task::now_us;
@@ -78,6 +79,13 @@ struct Chunk {
 }
 
 impl Chunk {
+    fn reason(&self) -> ReadReason {
+        match ReadReason::of_job(&self.job) {
+            ReadReason::Change if self.job.cursor.follows_gap => ReadReason::Gap,
+            reason => reason,
+        }
+    }
+
     /// Addresses the records that were just written to the repair's sink.
     fn address(&self, records: &mut [SourceRecord]) {
         if let Some(repair) = &self.repair {
@@ -345,6 +353,12 @@ impl SqlServer {
         let first = output.records.len();
         output.change(table, op, origin, SourceBlock::at(lsn), |_| Arc::clone(&position))?;
         chunk.address(&mut output.records[first..]);
+
+        if let Some(record) = output.records.last_mut()
+            && cleanup != Cleanup::Truncate
+        {
+            chunk.reason().attach(record);
+        }
         Ok(())
     }
 

@@ -271,7 +271,7 @@ impl SqlServer {
         if may_read
             && self.settings.source.handling(ChangeHandling::Warn) == ChangeHandling::Snapshot
         {
-            self.read_again(name, reason);
+            self.read_again(name, reason, Cursor::repeat());
         } else {
             self.leave_stale(name, reason);
         }
@@ -306,20 +306,19 @@ impl SqlServer {
             ChangeHandling::Snapshot => {
                 let what = format!("{what}; a snapshot replaces them");
                 self.context.warnings.raise(LOST_CHANGES, name, what.clone());
-                self.read_again(name, reason);
+                self.read_again(name, reason, Cursor { follows_gap: true, ..Cursor::repeat() });
                 Ok(Some(what))
             }
         }
     }
 
-    fn read_again(&mut self, name: &TableName, reason: String) {
+    fn read_again(&mut self, name: &TableName, reason: String, cursor: Cursor) {
         let condition = self.settings.snapshot_condition(name);
         // A filtered snapshot leaves the other rows that consumers have as they are.
         if condition.is_some() && !self.settings.is_signal_table(name) {
             self.leave_stale(name, reason.clone());
         }
-        let job =
-            Job { reason: Some(reason), condition, cursor: Cursor::repeat(), ..Job::default() };
+        let job = Job { reason: Some(reason), condition, cursor, ..Job::default() };
         self.context.jobs.change_table(name, |table| queue_repair(table, job));
     }
 

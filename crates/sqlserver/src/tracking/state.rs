@@ -40,6 +40,9 @@ pub struct Cursor {
     /// while it was read.
     pub(crate) attempts: u32,
     pub(crate) is_begun: bool,
+    /// Whether the job replaces changes that were lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) follows_gap: bool,
 }
 
 impl Cursor {
@@ -63,6 +66,10 @@ impl source::Cursor for Cursor {
 
     fn requested(_condition: Option<&str>) -> Self {
         Self::repeat()
+    }
+
+    fn inherit(&mut self, replaced: &Job<Self>) {
+        self.follows_gap |= replaced.cursor.follows_gap;
     }
 }
 

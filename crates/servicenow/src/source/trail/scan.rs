@@ -26,6 +26,8 @@ pub(super) struct Scan {
     /// Whether the next request asks for a count, which a long page does not need.
     counts: bool,
     pub(super) hidden_rows: usize,
+    /// Whether the instance has counted rows that it did not return, or failed to explain them.
+    pub(super) may_lack_rows: bool,
     /// Whether the caller writes a gap for `skipped`.
     has_gaps: bool,
     /// The ID and timestamp of the row that the last page skipped because of its size.
@@ -56,6 +58,7 @@ impl Scan {
             limit: table.batch_size,
             counts: true,
             hidden_rows: 0,
+            may_lack_rows: false,
             has_gaps: false,
             skipped: None,
             table,
@@ -101,6 +104,7 @@ impl Scan {
         if shown < count.map_or(limit, |it| it.min(limit)) && passed.from != passed.to {
             // A page is also short at the end of the table, and if the instance caps its size.
             let hidden = page::hidden_rows(client, &self.table, &terms(&passed), limit).await;
+            self.may_lack_rows |= hidden.as_ref().map_or(count.is_some(), |rows| *rows > 0);
             self.hidden_rows += hidden.unwrap_or(0);
         }
         Ok(rows)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::internal::{ReadReason, attach_hidden_rows};
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::source::{self, Ending, Job, NoRow, SourceRow, Stamp, TableRead};
@@ -25,6 +26,9 @@ pub(crate) struct Progress {
     /// Whether consumers have missed changes of the table, so that a gap record comes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_gap: bool,
+    /// Whether the instance has counted rows of an earlier page that it did not return.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_hidden_rows: bool,
 }
 
 impl Progress {
@@ -81,6 +85,7 @@ impl Trail {
             self.write::<NoRow>(polled, Op::Gap { code: CHANGES_REPLACED, what }, None)?;
         }
         let (from, mut job) = (self.context.output.records.len(), job);
+        job.cursor.has_hidden_rows |= scan.may_lack_rows;
         let written = self.write_page(polled, &mut job, &rows, scan.is_complete());
         if let Some(repair) = Repair::of_job(&job) {
             self.context.output.records[from..].iter_mut().for_each(|it| repair.address(it));
@@ -117,7 +122,7 @@ impl Trail {
         let point = job.cursor.began.get_or_insert_with(|| stamp.point.clone()).clone();
         if is_first {
             if let Some(op) = source::before_first_row(self.context.shared(), read).op(&point) {
-                self.write_read::<NoRow>(polled, op, stamp, job.mark())?;
+                self.write_mark(polled, op, stamp, job)?;
             }
             let position = self.context.position();
             for repair in Repair::of_job(job).iter() {
@@ -147,9 +152,28 @@ impl Trail {
             }
         }
         match source::after_last_row(self.context.shared(), read).op(&point) {
-            Some(op) if is_last => self.write_read::<NoRow>(polled, op, stamp, job.mark()),
+            Some(op) if is_last => self.write_mark(polled, op, stamp, job),
             _ => Ok(()),
         }
+    }
+
+    /// Writes the begin or end mark of a job, with the reason for the read.
+    fn write_mark(
+        &mut self,
+        polled: &Polled,
+        op: Op<'_, NoRow>,
+        stamp: &mut Stamp,
+        job: &Job<Progress>,
+    ) -> Result<()> {
+        self.write_read(polled, op, stamp, job.mark())?;
+
+        if let Some(mark) = self.context.output.records.last_mut() {
+            ReadReason::of_job(job).attach(mark);
+            if job.cursor.has_hidden_rows {
+                attach_hidden_rows(mark);
+            }
+        }
+        Ok(())
     }
 
     fn write_read<R: SourceRow>(
