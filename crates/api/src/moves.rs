@@ -42,6 +42,10 @@ pub struct MoveApproval {
     /// Whether to resume the connector afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resume: Option<bool>,
+    /// Whether a program makes the move without a person's consent. The snapshots that follow it
+    /// then keep the rows of a copy that may exist nowhere else.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub automatic: bool,
 }
 
 /// The offsets before or after a move.

@@ -219,6 +219,7 @@ pub static ROUTES: &[Route] = &[
         "/connectors/{connector}/snapshots",
         "Request a snapshot of tables",
     )
+    .query::<snapshots::SnapshotQuery>()
     .body::<snapshots::SnapshotRequest>()
     .errors(&[409]),
     route::<snapshots::SnapshotProgress>(

@@ -18,6 +18,27 @@ pub struct SnapshotRequest {
     pub condition: Option<String>,
 }
 
+/// The options of a request to read tables again.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct SnapshotQuery {
+    /// The reason why a program requests the snapshot by itself. Without one, the request is an
+    /// operator's consent to remove the rows that only a copy has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub automatic: Option<SnapshotCause>,
+}
+
+/// The reason why a program requests a snapshot by itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum SnapshotCause {
+    /// A destination has gained tables or columns.
+    Change,
+    /// A copy has missed changes.
+    Gap,
+}
+
 /// An accepted request or cancellation.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]

@@ -96,6 +96,7 @@ pub use record::{
     ValueRecord,
 };
 pub use sink::operations::{Attempt, Replay, Resender, RuleSettings, WorkerOptions};
+pub use sink::removal_evidence::{LastMove, RemovalEvidence, RestartHistory};
 pub use sink::{
     Begin, LogRecord, Receipt, SinkConnector, SinkContext, SinkFailure, SinkOffsets, SinkProgress,
     SinkRecord, SinkTask, SourceBarrier,

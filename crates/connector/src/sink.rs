@@ -5,6 +5,7 @@
 //! durable records, so a crash can repeat records but cannot lose them.
 
 pub(crate) mod operations;
+pub(crate) mod removal_evidence;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::{
     Claim, Config, ConfigDef, ConnectorError, Fact, Hw, Problem, SideTopics, TableDescription,
 };
 use operations::{Attempt, Replay, RuleSettings, WorkerOptions};
+use removal_evidence::RemovalEvidence;
 
 /// The next offset to read in each partition. An offset covers all records before it.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
@@ -282,6 +284,11 @@ pub trait SinkContext: Send + Sync {
 
     /// Returns a reader of other topics, such as schema topics.
     fn side_topics(&self) -> Option<&dyn SideTopics> {
+        None
+    }
+
+    /// Returns the worker's knowledge for a sink that is about to remove rows of a copy.
+    fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {
         None
     }
 

@@ -24,8 +24,17 @@ pub mod host;
 pub mod kind;
 pub mod login;
 pub mod operator;
+mod refill;
 pub mod remedy;
 pub mod selection;
 pub mod server;
 pub mod text;
 pub mod units;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use highwater_api::snapshots::SnapshotCause;
+
+    pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
+}

@@ -28,3 +28,9 @@ pub mod replicate;
 pub mod source;
 pub mod verify;
 pub mod waiting;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
+}

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_cdc::baseline::SourceTables;
+use highwater_cdc::internal::ExtraRowsFinding;
 use highwater_cdc::repair::Repair;
 use highwater_connector::{ConnectorError, RecordPath};
 use serde_json::Value;
 
 use crate::Worker;
 use crate::distributed::Work;
-use crate::storage::log_error;
+use crate::storage::{ExtraRows, log_error};
 
 impl Worker {
     /// Returns the settings that a connector was given, without defaults. They contain secrets.
@@ -88,4 +89,18 @@ impl Worker {
     ) -> Result<(), ConnectorError> {
         Box::pin(self.herder.store_audit(sink, audit)).await.map_err(|error| log_error(&error))
     }
+}
+
+/// Stores the tables in whose copies a comparison has found rows that the source lacks, and forgets
+/// those that it has seen without any. The sink then keeps such rows until an operator decides.
+///
+/// # Errors
+/// The log cannot be written or read.
+pub async fn note_extra_rows(
+    worker: &Worker,
+    sink: &str,
+    findings: &[ExtraRowsFinding],
+) -> Result<(), ConnectorError> {
+    let merge = |known: &mut ExtraRows| findings.iter().for_each(|it| it.merge_into(known));
+    Box::pin(worker.herder.change_extra_rows(sink, merge)).await
 }

@@ -101,3 +101,9 @@ pub type Checks = ValidationPool;
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "renamed to `OverrideHandling`")]
 pub type Fate = OverrideHandling;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::audits::note_extra_rows;
+}

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
+use highwater_api::snapshots::SnapshotCause;
 use highwater_verify::Database;
 use http::Method;
 use serde_json::Value;
 
 use crate::connector::{Connectors, has_snapshot_rows, is_history};
 use crate::error::{CommandError, Exit};
+use crate::refill::{kept_rows_error, request_automatic_snapshots};
 use crate::selection::{Narrowing, qualified, selected};
-use crate::server::tables::{described_tables, request_snapshots};
+use crate::server::tables::described_tables;
 use crate::server::{Server, path};
 use crate::text::{printable, shell_word};
 
@@ -63,6 +65,8 @@ pub enum Defect {
     CheckpointLost,
     /// The sink has recorded a defect. The text follows "the copy of TABLE".
     Recorded(&'static str),
+    /// The sink has kept rows that a snapshot did not deliver. Only an operator can decide on them.
+    KeptRows,
 }
 
 impl Defect {
@@ -73,6 +77,7 @@ impl Defect {
                 "lacks changes, because the target has lost the sink's checkpoint"
             }
             Self::Recorded(text) => text,
+            Self::KeptRows => "keeps rows that the source did not deliver",
         }
     }
 }
@@ -132,11 +137,16 @@ impl<'a> Refill<'a> {
         let Some(inventory) = &self.inventory else {
             let status = api.get(&path(names.sink, "/status")).await?;
             let facts = &status["tasks"][0]["highwater"]["facts"];
-            let lists = ["tables_incomplete", "tables_unfilled"].map(|name| facts[name].as_str());
-            let tables = lists.into_iter().flatten().flat_map(|list| list.split_terminator(", "));
-            return Ok(tables
-                .map(|table| (table.to_owned(), Defect::Recorded("is incomplete")))
-                .collect());
+            let mut problems = BTreeMap::new();
+            for (fact, defect) in [
+                ("tables_incomplete", Defect::Recorded("is incomplete")),
+                ("tables_unfilled", Defect::Recorded("is incomplete")),
+                ("tables_with_kept_rows", Defect::KeptRows),
+            ] {
+                let tables = facts[fact].as_str().unwrap_or_default().split_terminator(", ");
+                problems.extend(tables.map(|table| (table.to_owned(), defect)));
+            }
+            return Ok(problems);
         };
         // The sink's offset can pass its checkpoint only by a transaction marker.
         if inventory.next_offset()? + 1 < offset.unwrap_or(0) {
@@ -171,12 +181,16 @@ impl TargetCheck for Refill<'_> {
             let captured: BTreeSet<_> = tables.iter().map(|table| qualified(&table.name)).collect();
             problems.retain(|table, _| captured.contains(table));
         }
+        let kept: Vec<_> = problems.extract_if(.., |_, it| *it == Defect::KeptRows).collect();
         // Any other problem arose after this command began.
         problems.retain(|table, _| {
             self.refilled.as_ref().is_none_or(|refilled| refilled.contains(table))
         });
         let Some((first, problem)) = problems.first_key_value() else {
-            return Ok(TargetState::Complete);
+            return match kept.first() {
+                Some((table, _)) => Err(kept_rows_error(names, table)),
+                None => Ok(TargetState::Complete),
+            };
         };
         let what = printable(format!("the copy of {first} {}", problem.text()).as_bytes());
         let tables: Vec<_> = problems.keys().cloned().collect();
@@ -196,7 +210,7 @@ impl TargetCheck for Refill<'_> {
             // Otherwise the sink would notice the loss only when its next commit fails.
             api.call(Method::POST, &path(names.sink, "/restart?includeTasks=true"), None).await?;
         }
-        match request_snapshots(api, names.source, &tables).await {
+        match request_automatic_snapshots(api, names.source, &tables, SnapshotCause::Gap).await {
             Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => {
                 return Err(error);
             }

@@ -20,15 +20,24 @@ pub async fn described_tables(
 
 /// Requests snapshots of `tables`, and prints a warning for each table that the connector rejects.
 /// Fails if the connector rejects all of them.
+///
+/// The request is an operator's consent to remove the rows that only a copy has.
 pub async fn request_snapshots(
     api: &dyn Server,
     name: &str,
     tables: &[String],
 ) -> Result<(), CommandError> {
-    let path = own_path(name, "/snapshots");
+    request_at(api, &own_path(name, "/snapshots"), tables).await
+}
+
+pub(crate) async fn request_at(
+    api: &dyn Server,
+    path: &str,
+    tables: &[String],
+) -> Result<(), CommandError> {
     let request = async |tables: &[String]| {
         let body = build!(SnapshotRequest { tables: tables.to_vec() });
-        api.call(Method::POST, &path, Some(&json!(body))).await.map(drop)
+        api.call(Method::POST, path, Some(&json!(body))).await.map(drop)
     };
     let mut result = request(tables).await;
     // One table that the connector does not capture, such as an unpublished one, fails the whole request.

@@ -9,9 +9,10 @@ use highwater_api::build;
 use highwater_api::lifecycle::{Effect, FileRequest, Phase, PipelinePlan, PlanState, PlanStep};
 use highwater_cdc::filter::NameFilter;
 use highwater_control::error::CommandError;
+use highwater_control::internal::{SnapshotCause, request_automatic_snapshots};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::status::failure;
-use highwater_control::server::tables::{described_tables, request_snapshots};
+use highwater_control::server::tables::described_tables;
 use highwater_control::server::watch::{Watch, resume};
 use highwater_control::server::{configs, stream_path, url_flag};
 use highwater_control::text::{items, plain, shell_word};
@@ -453,7 +454,10 @@ impl Run<'_> {
         let filter = NameFilter::new(&patterns, &[], false).unwrap_or_default();
         let mut tables = described_tables(api, name).await?;
         tables.retain(|table| selects(&filter, table));
-        if tables.is_empty() { Ok(()) } else { request_snapshots(api, name, &tables).await }
+        if tables.is_empty() {
+            return Ok(());
+        }
+        request_automatic_snapshots(api, name, &tables, SnapshotCause::Change).await
     }
 }
 

@@ -4,8 +4,9 @@ use futures_util::future::join;
 use highwater_connector::qualified_name;
 use highwater_control::connector::{PASSWORD, adopts_position, has_snapshot_rows};
 use highwater_control::error::CommandError;
+use highwater_control::internal::{SnapshotCause, request_automatic_snapshots};
 use highwater_control::kind::{Draft, name_taken};
-use highwater_control::server::tables::{described_tables, request_snapshots};
+use highwater_control::server::tables::described_tables;
 use highwater_control::server::{Server, path, url_flag};
 use highwater_control::text::{items, plain, shell_word};
 use highwater_verify::{Listed, TableName};
@@ -162,14 +163,15 @@ impl Launch<'_> {
             "connector {name} has run before; reading its tables again for the new target"
         ));
         let Some(tables) = tables else {
-            return request_snapshots(api, name, &described_tables(api, name).await?).await;
+            let tables = described_tables(api, name).await?;
+            return request_automatic_snapshots(api, name, &tables, SnapshotCause::Change).await;
         };
         // Requesting a partitioned table includes its partitions.
         let is_listed = |name: &TableName| tables.iter().any(|table| table.name == *name);
         let roots = tables.iter().filter(|table| !table.ancestors.iter().any(is_listed));
         let roots: Vec<_> =
             roots.map(|root| qualified_name(&root.name.schema, &root.name.table)).collect();
-        request_snapshots(api, name, &roots).await
+        request_automatic_snapshots(api, name, &roots, SnapshotCause::Change).await
     }
 
     /// Adds to an error that both connectors remain, and how to remove them.

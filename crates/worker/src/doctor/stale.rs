@@ -43,6 +43,16 @@ fn of_sink(task: &Status) -> Option<Finding> {
             remedy.clone(),
         ));
     }
+    // A snapshot would remove these rows without showing them.
+    if fact("tables_with_kept_rows").is_some() {
+        return Some(Finding::new(
+            Severity::Warning,
+            "TABLE_STALE",
+            fact("warnings")?.clone(),
+            "the copy has rows that the source did not deliver, and they may exist nowhere else",
+            "with the pipeline's name, run: highwater pipeline repair PIPELINE",
+        ));
+    }
     let tables: Vec<_> =
         fact("tables_incomplete")?.split(", ").take(NAMED).map(shell_word).collect();
     Some(Finding::new(

@@ -3,8 +3,11 @@
 
 use std::sync::Arc;
 
+use highwater_cdc::internal::ReadReason;
 use highwater_connector::text::shell_word;
-use highwater_connector::{ActionWrite, ConnectorError, ErrorKind, OperatorAction, Outcome, Retry};
+use highwater_connector::{
+    ActionWrite, ConnectorError, ErrorKind, Generation, OperatorAction, Outcome, Retry,
+};
 use highwater_kafka::OutgoingRecord;
 use serde_json::{Value, json};
 
@@ -84,6 +87,32 @@ impl Herder {
             self.carry_out(&pipeline, outcome, (true, who)).await
         };
         done.await.map_err(|refusal| after_stop(name, refusal))
+    }
+
+    /// Runs the action `snapshot` for a program that has no operator's consent to remove rows. The
+    /// request's id tells the source so.
+    pub(crate) async fn request_automatic_snapshot(
+        &self,
+        name: &str,
+        arguments: &Value,
+        reason: ReadReason,
+    ) -> Result<Value, Refusal> {
+        let (pipeline, mut outcome) = self.outcome(name, "snapshot", arguments).await?;
+        let id = reason.request_id(&Generation::mint().to_string());
+
+        for write in &mut outcome.writes {
+            if let ActionWrite::Record { value, .. } = write
+                && let Ok(Value::Object(mut signal)) = serde_json::from_slice(value)
+            {
+                signal.insert("id".to_owned(), id.as_str().into());
+                *value = Value::Object(signal).to_string().into();
+            }
+        }
+        if let Some(answer) = outcome.answer.as_object_mut() {
+            answer.insert("request".to_owned(), id.into());
+        }
+
+        self.carry_out(&pipeline, outcome, (false, None)).await
     }
 
     async fn outcome(

@@ -20,7 +20,7 @@ use crate::distributed::Work;
 use crate::plan::{Plan, SourcePipeline};
 use crate::plugins::{Properties, silent};
 use crate::status::{State, Status};
-use crate::storage::{Mark, Restart, StoredStatuses, TargetState, config_records};
+use crate::storage::{ExtraRows, Mark, Restart, StoredStatuses, TargetState, config_records};
 
 /// Extra time that a request waits for a connector to stop, in addition to the time that its tasks
 /// have to finish their transactions (the drain timeout).
@@ -136,6 +136,9 @@ impl Herder {
         // The audit of a deleted sink is removed with a delay, and must not pass to a new one.
         if self.configs().properties(name).is_none() && self.shared.audits.of(name).is_some() {
             self.store_audit(name, None).await.map_err(Refusal::Log)?;
+        }
+        if self.configs().properties(name).is_none() {
+            self.change_extra_rows(name, ExtraRows::clear).await.map_err(Refusal::Source)?;
         }
         let topic = &self.config.configs_topic;
         let tasks = wanted_tasks(target, &plan);

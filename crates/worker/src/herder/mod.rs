@@ -19,6 +19,7 @@ mod leftovers;
 mod moves;
 mod offset_changes;
 mod reconciler;
+mod removal_evidence;
 mod restore;
 mod runners;
 mod sink_check;

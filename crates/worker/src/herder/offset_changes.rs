@@ -35,6 +35,8 @@ pub(crate) struct OffsetChangeOptions {
     pub(crate) who: Option<String>,
     /// The summary for the history, if a move plan provided one.
     pub(crate) summary: Option<String>,
+    /// Whether a recovery makes the change without a person's consent.
+    pub(crate) is_automatic: bool,
 }
 
 impl Herder {

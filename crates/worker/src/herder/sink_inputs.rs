@@ -225,7 +225,15 @@ mod tests {
             after: after.and_then(|after| stored(&at, after).offset),
         };
         let (reason, summary) = Default::default();
-        Move { sequence: 0, at_ms: 0, who: None, reason, summary, changes: vec![change] }
+        Move {
+            sequence: 0,
+            at_ms: 0,
+            who: None,
+            reason,
+            summary,
+            changes: vec![change],
+            is_automatic: false,
+        }
     }
 
     #[test]

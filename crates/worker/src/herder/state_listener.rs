@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use highwater_kafka::KafkaError;
+use highwater_kafka::{KafkaError, OutgoingRecord};
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -118,7 +118,11 @@ impl Herder {
         sink: &str,
         audit: Option<&Value>,
     ) -> Result<(), KafkaError> {
-        let record = Audits::record(&self.config.status_topic, sink, audit);
+        self.write_status(Audits::record(&self.config.status_topic, sink, audit)).await
+    }
+
+    /// Writes a record to the status topic, and reads it back.
+    pub(super) async fn write_status(&self, record: OutgoingRecord) -> Result<(), KafkaError> {
         self.shared.journal.write(vec![record]).await?;
         self.read_statuses().await
     }

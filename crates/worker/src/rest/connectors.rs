@@ -172,7 +172,7 @@ pub(crate) async fn delete(
         allow_skip: Some(true),
         reason: "the source resources for this offset were released".to_owned(),
         who,
-        summary: None,
+        ..OffsetChangeOptions::default()
     };
     herder.reset_offsets(&name, &terms).await?;
     herder.delete(&name).await?;

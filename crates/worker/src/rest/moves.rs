@@ -45,8 +45,13 @@ pub(crate) async fn apply(
     Requester(who): Requester,
     Body(body): Body<MoveApproval>,
 ) -> Answer<MoveResult> {
-    let MoveApproval { to, partition, hash, reason, allow_skip, resume, .. } = body;
-    let terms = OffsetChangeOptions { reason, who, ..OffsetChangeOptions::default() };
+    let MoveApproval { to, partition, hash, reason, allow_skip, resume, automatic, .. } = body;
+    let terms = OffsetChangeOptions {
+        reason,
+        who,
+        is_automatic: automatic,
+        ..OffsetChangeOptions::default()
+    };
     let approval = Approval { hash, allow_skip, resume: resume == Some(true), terms };
     herder.apply_move(&name, &request(to, partition), &approval).await.map(Json)
 }

@@ -21,7 +21,12 @@ pub(crate) struct ChangeQuery {
 
 impl ChangeQuery {
     fn by(self, Requester(who): Requester) -> OffsetChangeOptions {
-        OffsetChangeOptions { allow_skip: self.allow_skip, reason: self.reason, who, summary: None }
+        OffsetChangeOptions {
+            allow_skip: self.allow_skip,
+            reason: self.reason,
+            who,
+            ..OffsetChangeOptions::default()
+        }
     }
 }
 

@@ -3,10 +3,11 @@
 
 use axum::Json;
 use axum::extract::State;
-use highwater_api::snapshots::SnapshotRequest;
+use highwater_api::snapshots::{SnapshotCause, SnapshotQuery, SnapshotRequest};
+use highwater_cdc::internal::ReadReason;
 use serde_json::{Value, json};
 
-use super::request::{Body, Form, Segments};
+use super::request::{Body, Form, Params, Segments};
 use super::{Answer, App};
 use crate::herder::{Refusal, ResourceKind};
 
@@ -19,9 +20,16 @@ impl Form for SnapshotRequest {
 pub(crate) async fn request(
     State(herder): App,
     Segments(name): Segments<String>,
+    Params(query): Params<SnapshotQuery>,
     Body(request): Body<SnapshotRequest>,
 ) -> Answer {
-    answer(&name, herder.order(&name, "snapshot", &json!(request)).await)
+    let arguments = json!(request);
+    let reason = match query.automatic {
+        None => return answer(&name, herder.order(&name, "snapshot", &arguments).await),
+        Some(SnapshotCause::Change) => ReadReason::Change,
+        Some(_) => ReadReason::Gap,
+    };
+    answer(&name, herder.request_automatic_snapshot(&name, &arguments, reason).await)
 }
 
 pub(crate) async fn progress(State(herder): App, Segments(name): Segments<String>) -> Answer {

@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
     Attempt, Begin, Config, ConnectorError, Fact, Hold, Hw, LogRecord, Position, Receipt,
-    SideTopics, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord, SinkTask,
-    SourceBarrier, SourceItem, SourceTask, StaleTable, Start, TableDescription, TaskStore,
-    TopicPartition, ValueFormat,
+    RemovalEvidence, SideTopics, SinkContext, SinkFailure, SinkOffsets, SinkProgress, SinkRecord,
+    SinkTask, SourceBarrier, SourceItem, SourceTask, StaleTable, Start, TableDescription,
+    TaskStore, TopicPartition, ValueFormat,
 };
 
 use super::redact::Redactor;
@@ -214,6 +214,10 @@ impl SinkContext for Redacting<Arc<dyn SinkContext>> {
 
     fn side_topics(&self) -> Option<&dyn SideTopics> {
         self.inner.side_topics()
+    }
+
+    fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {
+        self.inner.removal_evidence()
     }
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {

@@ -27,7 +27,7 @@ mod trail_scan;
 mod trail_selection;
 
 pub(crate) use active_topics::{ActiveTopics, UsedTopics};
-pub(crate) use audits::Audits;
+pub(crate) use audits::{Audits, ExtraRows};
 pub(crate) use barrier_requests::{BarrierReply, BarrierRequest};
 pub(crate) use clients::{Cluster, TRANSACTION_TIMED_OUT, log_error};
 pub(crate) use config_records::{LOGGER, Mark, Restart, put_fencing};

@@ -31,6 +31,9 @@ pub(crate) struct Move {
     pub(crate) reason: String,
     pub(crate) summary: String,
     pub(crate) changes: Vec<PartitionMove>,
+    /// Whether a recovery made the move without a person's consent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_automatic: bool,
 }
 
 /// The change of one partition's offset.

@@ -22,4 +22,6 @@ pub(crate) use fencing::Fences;
 pub(crate) use retention_probe::RetentionProbe;
 pub(crate) use runner::{TaskCommand, TaskHandle, failed};
 pub(crate) use schema_topic::table_descriptions;
-pub(crate) use shared::{ReaderFacts, Shared, SinkBaselines, SourceRequests, StreamCheck};
+pub(crate) use shared::{
+    ReaderFacts, Shared, SinkBaselines, SinkEvidence, SourceRequests, StreamCheck,
+};

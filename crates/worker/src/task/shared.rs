@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use highwater_cdc::baseline::Baselines;
 use highwater_connector::definitions::Definitions;
-use highwater_connector::{ConnectorError, SourceBarrier};
+use highwater_connector::{ConnectorError, RestartHistory, SourceBarrier};
 use highwater_kafka::{Journal, OutgoingRecord};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -72,9 +72,32 @@ pub(crate) trait SourceRequests {
     async fn repair_for(&self, sink: &str, topic: &str, table: &str) -> Result<(), ConnectorError>;
 }
 
+/// The herder's side of [`highwater_connector::RemovalEvidence`], for any sink.
+#[async_trait]
+pub(crate) trait SinkEvidence {
+    async fn restart_history(
+        &self,
+        sink: &str,
+        trail: &str,
+    ) -> Result<RestartHistory, ConnectorError>;
+
+    async fn has_extra_rows(
+        &self,
+        sink: &str,
+        trail: &str,
+        table: &str,
+    ) -> Result<bool, ConnectorError>;
+
+    async fn forget_extra_rows(&self, sink: &str, table: &str) -> Result<(), ConnectorError>;
+
+    fn has_connector(&self, name: &str) -> bool;
+}
+
 /// The herder's services for a sink: snapshots to start from, and the source's definitions.
 #[async_trait]
-pub(crate) trait SinkBaselines: Baselines + ReaderFacts + SourceRequests {
+pub(crate) trait SinkBaselines:
+    Baselines + ReaderFacts + SinkEvidence + SourceRequests
+{
     /// Returns true if a database source writes the trail, and is set to deliver existing rows.
     async fn offers_rows(&self, topic: &str) -> Result<bool, ConnectorError>;
 

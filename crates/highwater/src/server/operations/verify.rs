@@ -20,13 +20,16 @@ use highwater_api::repair::{RepairPlan, RepairRequest};
 use highwater_api::verify::{
     FinishedComparison, UnfinishedComparison, VerifyRequest, VerifyStage, VerifyState, VerifyStatus,
 };
+use highwater_connector::ConnectorError;
 use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator, Progress};
 use highwater_pipeline::audit::AuditServer as _;
+use highwater_pipeline::internal::verified_extra_rows;
 use highwater_pipeline::repair::{self, Plan};
 use highwater_pipeline::verify::{Findings, StoredPipeline};
 use highwater_reports::response::http_error;
 use highwater_worker::Worker;
+use highwater_worker::internal::note_extra_rows;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -217,13 +220,13 @@ async fn compare(
     caller: &Caller,
     job: &Job,
     pipeline: &StoredPipeline,
+    is_as_is: bool,
 ) -> Result<FinishedComparison, CommandError> {
     let Operations { worker, host, .. } = &*caller.operations;
-    let current = async |name| {
-        worker.current_settings(name).await.map_err(|error| {
-            CommandError::unchanged(Exit::Failed, error.code, error.what).remedy(error.remedy)
-        })
+    let failed = |error: ConnectorError| {
+        CommandError::unchanged(Exit::Failed, error.code, error.what).remedy(error.remedy)
     };
+    let current = async |name| worker.current_settings(name).await.map_err(failed);
     let (source, sink) =
         (current(pipeline.names().source).await?, current(pipeline.names().sink).await?);
     let redact = |text: &str| source.redact(&sink.redact(text));
@@ -232,6 +235,13 @@ async fn compare(
     let settings = [&source.resolved, &sink.resolved];
     let (result, findings) =
         pipeline.find_differences(&api, host, settings, recheck, &redact).await?;
+
+    // A copy that is compared as it is may only lack the source's latest deletes.
+    if !is_as_is {
+        let extra_rows = verified_extra_rows(&findings, job.started_at.as_millisecond());
+        note_extra_rows(worker, pipeline.names().sink, &extra_rows).await.map_err(failed)?;
+    }
+
     job.status.lock().findings = Some(Arc::new(findings));
     Ok(result)
 }
@@ -353,7 +363,7 @@ async fn launch(
                 let sink = pipeline.names().sink;
                 with_view(api, sink, async |view| repair::run(view, plan).await).await?;
             }
-            compare(&caller, &running, &pipeline).await
+            compare(&caller, &running, &pipeline, as_is).await
         };
         tokio::select! {
             biased;

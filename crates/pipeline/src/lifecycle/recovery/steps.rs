@@ -168,6 +168,7 @@ async fn move_to(api: &dyn Server, name: &str, to: &str, recovery: &Recovery) ->
         hash: plan.hash.unwrap_or_default(),
         reason: format!("{cause}: {}", recovery.code),
         allow_skip: plan.needs.allow_skip,
+        automatic: recovery.is_automatic,
     });
     post::<MoveResult>(api, &own_path(name, "/offsets/apply"), &approval).await.map(drop)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use highwater_cdc::baseline::{self, ReadState, SourceTables};
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::schema::STAMPS_REPORT;
 use highwater_connector::{ConnectorError, ErrorKind, SourceBarrier};
@@ -122,7 +123,8 @@ impl SourceRequests for Herder {
             return Ok(());
         }
         let mut repair = Repair::default();
-        repair.id = format!("sink/{sink}/{:016x}", rand::random::<u64>());
+        repair.id =
+            ReadReason::Change.request_id(&format!("{sink}/{:016x}", rand::random::<u64>()));
         sink.clone_into(&mut repair.sink);
         table.clone_into(&mut repair.table);
         self.signal(&report.source, repair.signal()).await

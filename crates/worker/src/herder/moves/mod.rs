@@ -153,6 +153,7 @@ impl Herder {
             reason: terms.reason.chars().take(MAX_REASON).collect(),
             summary: terms.summary.clone().unwrap_or_else(headline),
             changes: if changes.len() > MAX_PARTITIONS { Vec::new() } else { changes },
+            is_automatic: terms.is_automatic,
         };
         Ok(vec![self.shared.offsets.move_record(name, &moved)])
     }

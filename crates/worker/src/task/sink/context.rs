@@ -8,8 +8,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, SideTopics, SinkContext,
-    SinkOffsets, SinkRecord, SourceBarrier, TableDescription, TopicPartition,
+    Attempt, Config, ConnectorError, ErrorKind, LogRecord, Receipt, RemovalEvidence,
+    RestartHistory, SideTopics, SinkContext, SinkOffsets, SinkRecord, SourceBarrier,
+    TableDescription, TopicPartition,
 };
 use highwater_kafka::OffsetSpec;
 use parking_lot::{Mutex, MutexGuard};
@@ -108,6 +109,15 @@ impl WorkerSinkContext {
         sent
     }
 
+    /// Returns the herder. While the server is stopping it never returns, because the caller would
+    /// take a default for an answer.
+    async fn running_herder(&self) -> Arc<dyn SinkBaselines> {
+        match self.herder.get().and_then(Weak::upgrade) {
+            Some(herder) => herder,
+            None => std::future::pending().await,
+        }
+    }
+
     fn letter(&self, sent: &Result<(), ConnectorError>) {
         match sent {
             Ok(()) => self.meter.dead_letters.one(),
@@ -180,6 +190,10 @@ impl SinkContext for WorkerSinkContext {
         Some(&self.cluster)
     }
 
+    fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {
+        Some(self)
+    }
+
     async fn publish(&self, receipts: &[Receipt]) -> Result<(), ConnectorError> {
         self.reporter.publish(receipts).await
     }
@@ -204,11 +218,7 @@ impl SinkContext for WorkerSinkContext {
     }
 
     async fn source_barrier(&self, topic: &str) -> Result<Option<SourceBarrier>, ConnectorError> {
-        let Some(herder) = self.herder.get().and_then(Weak::upgrade) else {
-            // The server is stopping, and `None` would mean that the topic has no source.
-            return std::future::pending().await;
-        };
-        herder.source_barrier(&self.connector, topic).await
+        self.running_herder().await.source_barrier(&self.connector, topic).await
     }
 
     async fn table_stamps(
@@ -261,5 +271,24 @@ impl SinkContext for WorkerSinkContext {
                 Err(or_tolerated(error))
             }
         }
+    }
+}
+
+#[async_trait]
+impl RemovalEvidence for WorkerSinkContext {
+    async fn restart_history(&self, trail: &str) -> Result<RestartHistory, ConnectorError> {
+        self.running_herder().await.restart_history(&self.connector, trail).await
+    }
+
+    async fn has_extra_rows(&self, trail: &str, table: &str) -> Result<bool, ConnectorError> {
+        self.running_herder().await.has_extra_rows(&self.connector, trail, table).await
+    }
+
+    async fn forget_extra_rows(&self, table: &str) -> Result<(), ConnectorError> {
+        self.running_herder().await.forget_extra_rows(&self.connector, table).await
+    }
+
+    async fn has_connector(&self, name: &str) -> bool {
+        self.running_herder().await.has_connector(name)
     }
 }

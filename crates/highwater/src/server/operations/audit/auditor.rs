@@ -7,7 +7,9 @@ use highwater_connector::ConnectorError;
 use highwater_control::cluster::Cluster;
 use highwater_control::kind::{Settings, setting};
 use highwater_pipeline::audit::{AuditServer as _, Ledger, Schedule, Side, is_worth_storing, step};
+use highwater_pipeline::internal::audited_extra_rows;
 use highwater_reports::{AUDIT_OVERVIEW, audit_overview};
+use highwater_worker::internal::note_extra_rows;
 use jiff::Timestamp;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -135,6 +137,9 @@ impl Auditor {
 
     /// Stores the state if it has changed.
     async fn store(&mut self, view: &SinkView<'_>) -> Result<(), ConnectorError> {
+        // The sink must know of extra rows before any status reports them.
+        note_extra_rows(view.worker, view.sink, &audited_extra_rows(&self.ledger)).await?;
+
         let mut overview = self.ledger.overview();
         let hindrance = view.check_running().err().or_else(|| self.schedule.hindrance().cloned());
         overview.paused = hindrance.map(|hindrance| view.reason(hindrance));

@@ -1,0 +1,144 @@
+//! The worker's answers to a sink that is about to remove rows which no source change deleted.
+
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+use highwater_connector::{
+    ConnectorError, LastMove, RECOVERY_POLICY, RestartHistory, TableDescription, schema_topic,
+};
+
+use super::Herder;
+use crate::storage::{Audits, ExtraRows, Move, log_error};
+use crate::task::{SinkEvidence, table_descriptions};
+
+const SNAPSHOT_MODE: &str = "snapshot.mode";
+
+impl Herder {
+    /// Changes the stored list of a sink's tables with extra rows. Writes nothing if it stays the same.
+    pub(crate) async fn change_extra_rows(
+        &self,
+        sink: &str,
+        change: impl FnOnce(&mut ExtraRows),
+    ) -> Result<(), ConnectorError> {
+        let _alone = self.shared.audits.changing_extra_rows.lock().await;
+        let stored = self.shared.audits.extra_rows(sink);
+        let mut changed = stored.clone();
+        change(&mut changed);
+        if changed == stored {
+            return Ok(());
+        }
+
+        let record = Audits::extra_rows_record(&self.config.status_topic, sink, &changed);
+        self.write_status(record).await.map_err(|error| log_error(&error))
+    }
+
+    async fn last_move(&self, connector: &str) -> Result<Option<LastMove>, ConnectorError> {
+        let moves =
+            self.shared.offsets.moves(connector).await.map_err(|error| log_error(&error))?;
+        Ok(moves.first().map(summary))
+    }
+}
+
+fn summary(moved: &Move) -> LastMove {
+    let mut summary = LastMove::default();
+    summary.at_ms = moved.at_ms;
+    summary.is_automatic = moved.is_automatic;
+    summary.is_reset = moved.changes.iter().all(|change| change.after.is_none());
+    summary
+}
+
+/// Returns the names under which a comparison may have reported the rows of `table`: its earlier
+/// names, and those of its partitions and partitioned tables.
+fn related_names<'a>(table: &'a str, versions: &'a [TableDescription]) -> BTreeSet<&'a str> {
+    let named = versions.iter().filter(|version| version.table == table);
+    let ids: BTreeSet<_> = named.filter_map(|version| version.identity.id.as_ref()).collect();
+
+    let mut names = BTreeSet::from([table]);
+    for TableDescription { table: name, identity, .. } in versions {
+        if name == table || identity.id.as_ref().is_some_and(|id| ids.contains(id)) {
+            names.insert(name);
+            names.extend(identity.parents.iter().map(|parent| parent.table.as_str()));
+        } else if identity.parents.iter().any(|parent| parent.table == table) {
+            names.insert(name);
+        }
+    }
+    names
+}
+
+#[async_trait]
+impl SinkEvidence for Herder {
+    async fn restart_history(
+        &self,
+        sink: &str,
+        trail: &str,
+    ) -> Result<RestartHistory, ConnectorError> {
+        let mut history = RestartHistory::default();
+        history.sink_move = self.last_move(sink).await?;
+        let Some(source) = self.source_writing(trail) else { return Ok(history) };
+
+        let is_set = |key: &str, value: &str| {
+            source.config.given(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
+        };
+        history.source_move = self.last_move(&source.name).await?;
+        history.starts_over_by_itself =
+            is_set(SNAPSHOT_MODE, "when_needed") || is_set(SNAPSHOT_MODE, "always");
+        history.always_recovers = is_set(RECOVERY_POLICY, "always");
+        history.source = Some(source.name.clone());
+        Ok(history)
+    }
+
+    async fn has_extra_rows(
+        &self,
+        sink: &str,
+        trail: &str,
+        table: &str,
+    ) -> Result<bool, ConnectorError> {
+        // Another server may have stored a finding just now.
+        self.read_statuses().await.map_err(|error| log_error(&error))?;
+        let known = self.shared.audits.extra_rows(sink);
+        if known.is_empty() {
+            return Ok(false);
+        }
+
+        let versions = table_descriptions(&self.shared.cluster, &schema_topic(trail)).await?;
+        Ok(related_names(table, &versions).into_iter().any(|name| known.contains_key(name)))
+    }
+
+    async fn forget_extra_rows(&self, sink: &str, table: &str) -> Result<(), ConnectorError> {
+        self.change_extra_rows(sink, |known| known.retain(|name, _| name != table)).await
+    }
+
+    fn has_connector(&self, name: &str) -> bool {
+        self.properties(name).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn version(table: &str, id: &str, parents: &[&str]) -> TableDescription {
+        let mut version = TableDescription { table: table.to_owned(), ..Default::default() };
+        let parent = |table| serde_json::from_value(json!({ "table": table })).unwrap();
+        version.identity.id = Some(id.to_owned());
+        version.identity.parents = parents.iter().map(parent).collect();
+        version
+    }
+
+    #[test]
+    fn extra_rows_are_found_under_earlier_names_and_through_partitions() {
+        let versions = [
+            version("s.old", "1", &[]),
+            version("s.new", "1", &[]),
+            version("s.y2026", "2", &["s.events"]),
+            version("s.y2027", "3", &["s.events"]),
+        ];
+        let names = |table| Vec::from_iter(related_names(table, &versions));
+
+        assert_eq!(names("s.new"), ["s.new", "s.old"]);
+        assert_eq!(names("s.y2026"), ["s.events", "s.y2026"]);
+        assert_eq!(names("s.events"), ["s.events", "s.y2026", "s.y2027"]);
+    }
+}
