@@ -35,6 +35,7 @@ mod policy;
 mod progress;
 mod queue;
 mod reader;
+mod removal;
 mod round;
 pub mod selection;
 mod sequencer;
@@ -52,5 +53,14 @@ pub use reader::{Decoded, Reader};
 pub use round::Round;
 pub use store::{Claim, ErrorCodes, Store};
 pub use task::ApplyTask;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::removal::{
+        KeptRows, OtherWriter, REPAIRED_ROWS_FACT, Removal, ReplacingRead, SWEPT_ROWS_FACT,
+        kept_rows_facts, review, review_truncation,
+    };
+}
 
 type Result<T> = std::result::Result<T, highwater_connector::ConnectorError>;

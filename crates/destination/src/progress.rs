@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_connector::{ConnectorError, Fact, SinkOffsets};
 use tokio::sync::watch;
 
+use crate::removal::{REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT};
 use crate::selection::Omissions;
 use crate::{ErrorCodes, Result};
 
@@ -62,7 +63,21 @@ impl Progress {
             (Some(table), 1) => format!("; table {table} is no longer updated"),
             (_, count) => format!("; {count} tables are no longer updated"),
         };
-        format!("{phase}; {} rows written{departed}", self.rows)
+        let removed = match self.removed_rows() {
+            0 => String::new(),
+            count => format!(", and {count} removed that the source does not have"),
+        };
+        format!("{phase}; {} rows written{removed}{departed}", self.rows)
+    }
+
+    /// Returns the number of rows that the sink has removed without a delete in the source.
+    fn removed_rows(&self) -> u64 {
+        let is_removal = |(name, _): &&Fact| [SWEPT_ROWS_FACT, REPAIRED_ROWS_FACT].contains(name);
+        self.facts
+            .iter()
+            .filter(is_removal)
+            .filter_map(|(_, count)| count.parse::<u64>().ok())
+            .sum()
     }
 
     pub(crate) fn facts(&self, duplicates: u64) -> Vec<Fact> {

@@ -117,6 +117,13 @@ impl Inspector {
         Ok(ledger.omissions.into_values().collect())
     }
 
+    /// Returns the tables whose only defect is that they keep rows which the source did not deliver.
+    pub(crate) fn tables_with_kept_rows(&self) -> Result<Vec<String>> {
+        let mut tables = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default().tables;
+        tables.retain(|_, entry| entry.has_only_kept_rows());
+        Ok(tables.into_keys().collect())
+    }
+
     /// Returns the tables whose readers wait only for the end of a migration or of a snapshot.
     pub(crate) fn pending_tables(&self) -> Result<Vec<String>> {
         let mut tables = Ledger::load(&*self.catalog, &self.settings)?.unwrap_or_default().tables;

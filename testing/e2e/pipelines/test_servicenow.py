@@ -279,6 +279,21 @@ class Long(Case):
         self.assertIn("SNOW_ROWS_HIDDEN", self.replicate() + self.highwater("connector", "show", "servicenow"))
         self.assertEqual(self.sql("SELECT count(*) FROM incident"), "10")
 
+    def test_a_commands_own_snapshot_keeps_hidden_rows(self):
+        self.write("hidden", category="x")
+        self.replicate()
+        self.instance.steer("switches", {"hidden_rows": {"incident": "category=x"}})
+        self.server.rest("POST", "/highwater/v1/connectors/servicenow/snapshots?automatic=gap", {"tables": ["incident"]})
+
+        arguments = "replicate", self.source, self.target, "--tables", "incident", "--until-caught-up", *SETTINGS
+        self.assertIn("highwater pipeline repair servicenow", self.highwater(*arguments, succeeds=False))
+        self.assertIn("has hidden rows", self.highwater("connector", "show", "servicenow-sink"))
+        self.assertEqual(self.cell("hidden", "category"), "x")
+
+        self.instance.steer("switches", {"hidden_rows": {}})
+        self.highwater("snapshot", "servicenow", "incident", "--wait")
+        self.replicate()
+
     def test_a_value_of_another_type_stops_until_its_field_is_text(self):
         self.replicate()
         self.write("odd", priority="high")

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use highwater_connector::definitions::Definitions;
 use highwater_connector::{
-    Attempt, ConnectorError, Receipt, SideTopics, SinkContext, SinkRecord, SourceBarrier,
-    TableDescription, TopicPartition,
+    Attempt, ConnectorError, Receipt, RemovalEvidence, SideTopics, SinkContext, SinkRecord,
+    SourceBarrier, TableDescription, TopicPartition,
 };
 use parking_lot::Mutex;
 
@@ -67,6 +67,10 @@ impl SinkContext for NarrowedContext {
 
     fn side_topics(&self) -> Option<&dyn SideTopics> {
         self.inner.side_topics()
+    }
+
+    fn removal_evidence(&self) -> Option<&dyn RemovalEvidence> {
+        self.inner.removal_evidence()
     }
 
     async fn publish(&self, receipts: &[Receipt]) -> Result<()> {

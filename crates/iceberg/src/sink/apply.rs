@@ -6,6 +6,7 @@ mod cascade;
 mod ddl;
 mod excluded;
 pub(super) mod inquiry;
+mod removal;
 mod rename;
 pub(super) mod servicenow;
 
@@ -32,7 +33,7 @@ use super::lake::Lake;
 use super::layout::{Layout, Rows};
 use super::mirror::Mirror;
 use crate::error::REJECTED;
-use crate::table::SnapshotEnd;
+use crate::table::{SnapshotEnd, SweepScope};
 
 pub(super) struct Applier {
     pub(super) lake: Lake,
@@ -259,6 +260,7 @@ impl Applier {
         entry.is_split = false;
         if std::mem::take(&mut entry.is_removed) {
             entry.defects.retain(|_, offset| *offset >= change.record.offset);
+            entry.kept = None;
         }
         Ok(())
     }
@@ -269,6 +271,9 @@ impl Applier {
         change: Change<'_>,
         layout: Option<&Arc<Layout>>,
     ) -> Result<Option<&mut Mirror>> {
+        if let Some(layout) = layout {
+            self.check_layout(change, layout)?;
+        }
         let Some(mirror) = self.lake.mirrors.get_mut(change.table) else { return Ok(None) };
         if !mirror.admit(change.record)? {
             return Ok(None);
@@ -358,7 +363,11 @@ impl Applier {
     fn end_snapshot(&mut self, change: Change<'_>) -> Result<()> {
         self.open_for_mark(change)?;
         let is_new = self.admit(change, None)?.is_some();
-        let (Lake { state, mirrors, .. }, offset) = (&mut self.lake, change.record.offset);
+        let kept = if is_new { self.review_sweep(change)? } else { None };
+        let scope = if kept.is_some() { SweepScope::Duplicates } else { SweepScope::Unconfirmed };
+
+        let offset = change.record.offset;
+        let Lake { state, mirrors, .. } = &mut self.lake;
         let entry = state.ledger.entry(change.table);
         let Some(mirror) = mirrors.get_mut(change.table).filter(|_| is_new) else {
             entry.end_snapshot(offset);
@@ -370,10 +379,18 @@ impl Applier {
         mirror.empty_snapshot = None;
         // Without a key, the old version of a changed row would remain beside the new one.
         if !entry.end_snapshot(offset) && !mirror.writer.key().is_empty() {
-            mirror.writer.cancel_snapshot()?;
-        } else if matches!(mirror.writer.end_snapshot()?, SnapshotEnd::KeysLost) {
+            return Ok(mirror.writer.cancel_snapshot()?);
+        }
+        if matches!(mirror.writer.end_snapshot(scope)?, SnapshotEnd::KeysLost) {
             entry.note(Defect::Skipped, offset);
-        } else if mirror.checkpoint.doubt < begin
+            return Ok(());
+        }
+
+        if let Some(kept) = &kept {
+            tracing::warn!("{}", kept.report(change.table));
+        }
+        entry.kept = kept;
+        if mirror.checkpoint.doubt < begin
             && !mirror.checkpoint.needs_barrier
             && mirror.writer.has_rows()
         {

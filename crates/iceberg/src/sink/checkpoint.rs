@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::Generation;
+use highwater_destination::internal::KeptRows;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +103,9 @@ pub(super) struct Checkpoint {
     pub(super) has_rows: bool,
     /// A copy of the ledger's defects, in case the ledger's commit fails.
     pub(super) defects: Defects,
+    /// The rows that the last snapshot did not deliver, and that the table still has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) kept: Option<KeptRows>,
     /// Whether the first copy is unfinished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_copying: bool,

@@ -68,6 +68,15 @@ pub(super) fn concerns_table(error: &ConnectorError) -> bool {
     [RECORD, TAKEN, INVALID, REJECTED, UNAVAILABLE, ROLLED_BACK].contains(&error.code)
 }
 
+/// Returns the error for a migration that would remove rows which must stay for this `reason`.
+pub(super) fn rows_at_risk(source: &str, reason: &str) -> ConnectorError {
+    let what = format!("a new key needs the copy of {source} to be read again, but {reason}");
+    let remedy = format!(
+        "save the rows that the source does not have, drop the Iceberg table, and run {RESTART}; then request a snapshot of {source}"
+    );
+    stop(INVALID, what, remedy)
+}
+
 /// Returns the error for a partition column that loses its field, after which many readers could
 /// not open the table.
 pub(super) fn partition_lost(source: &str, field: &str) -> ConnectorError {

@@ -134,6 +134,7 @@ impl Lake {
             checkpoint.defects.iter().for_each(|(defect, offset)| entry.note(*defect, *offset));
         }
         entry.commits = checkpoint.commits;
+        entry.kept.clone_from(&checkpoint.kept);
         let Some(table) = table else {
             entry.pending_since_ms = None;
             return Ok(());

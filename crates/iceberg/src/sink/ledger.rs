@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::apply::{Applied, LastRecord, StoredMarks};
 use highwater_connector::Generation;
+use highwater_destination::internal::KeptRows;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -131,6 +132,9 @@ pub(crate) struct Entry {
     /// The offset at which the running snapshot began.
     pub(super) snapshot_from: Option<i64>,
     pub(super) defects: Defects,
+    /// A copy of the checkpoint's kept rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) kept: Option<KeptRows>,
     /// The time since which readers have had an earlier version, or an unfinished first copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pending_since_ms: Option<i64>,
@@ -139,7 +143,14 @@ pub(crate) struct Entry {
 impl Entry {
     /// Returns the reason why the table needs a snapshot, as the predicate of a sentence.
     pub(crate) fn defect(&self) -> Option<&'static str> {
-        self.defects.keys().next().filter(|_| !self.is_removed).map(|defect| defect.text())
+        let kept = self.kept.as_ref().map(|_| "keeps rows that the source did not deliver");
+        let defect = self.defects.keys().next().map(|defect| defect.text());
+        defect.or(kept).filter(|_| !self.is_removed)
+    }
+
+    /// Returns true if the table needs an operator's decision on its kept rows, and no other snapshot.
+    pub(crate) fn has_only_kept_rows(&self) -> bool {
+        self.kept.is_some() && self.defects.is_empty()
     }
 
     pub(super) fn note(&mut self, defect: Defect, offset: i64) {

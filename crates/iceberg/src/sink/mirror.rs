@@ -128,6 +128,18 @@ impl Mirror {
         lost.map_or(Ok(()), |field| Err(partition_lost(&self.checkpoint.source, &field.name)))
     }
 
+    /// Returns true if [`Self::follow`] would remove rows before a snapshot has replaced them.
+    pub(super) fn loses_rows_to(&self, layout: &Arc<Layout>) -> bool {
+        let is_followed = self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout));
+        if is_followed || !self.checkpoint.has_rows {
+            return false;
+        }
+
+        let plan = self.plan(layout);
+        let has_read_rows = self.writer.is_in_snapshot() && self.empty_snapshot.is_none();
+        plan.loses_key || has_read_rows && plan.key != self.writer.key()
+    }
+
     /// Changes the schema to match `layout`. Returns true if the existing rows need a snapshot.
     pub(super) fn follow(
         &mut self,
@@ -421,6 +433,7 @@ impl Mirror {
         }
         checkpoint.commits += 1;
         checkpoint.defects.clone_from(&entry.defects);
+        checkpoint.kept.clone_from(&entry.kept);
         checkpoint.is_copying &= standing.is_unsettled;
         self.is_migrating = standing.publication() == Publication::Hidden;
         if !self.is_migrating {

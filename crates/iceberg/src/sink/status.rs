@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_connector::{Fact, Retry, name_part};
 use highwater_destination::Reporter;
+use highwater_destination::internal::{SWEPT_ROWS_FACT, kept_rows_facts};
 
 use super::checkpoint::Defect;
 use super::lake::Lake;
@@ -43,6 +44,7 @@ pub(super) fn publish(lake: &Lake, reporter: &Reporter) {
     let departed = reporter.departed_tables();
     let mut status = Status { facts: counters(lake), ..Status::default() };
     status.add_stopped(lake);
+    status.add_kept_rows(lake, &departed);
     status.add_defects(lake, &departed);
     status.add_hidden(lake, &departed);
     status.warnings.extend(idle_settings(lake).take(MAX_LISTED));
@@ -64,7 +66,7 @@ fn counters(lake: &Lake) -> Vec<Fact> {
     let sum =
         |count: fn(&Counts) -> u64| lake.mirrors.values().map(|mirror| count(&mirror.counts)).sum();
     let rare = [
-        ("rows_deleted_by_snapshots", sum(|it| it.swept)),
+        (SWEPT_ROWS_FACT, sum(|it| it.swept)),
         ("rows_incomplete", sum(|it| it.incomplete)),
         ("rows_not_found", sum(|it| it.not_found)),
         ("gaps", lake.counts.gaps),
@@ -117,8 +119,24 @@ impl<'a> Status<'a> {
         }
     }
 
+    fn add_kept_rows(&mut self, lake: &'a Lake, departed: &BTreeSet<String>) {
+        let tables = lake.state.ledger.tables.iter();
+        let updated = tables.filter(|(name, entry)| !entry.is_removed && !departed.contains(*name));
+        let all: Vec<_> = updated
+            .filter_map(|(name, entry)| Some((name.as_str(), entry.kept.as_ref()?)))
+            .collect();
+
+        for (name, kept) in all.iter().take(MAX_LISTED) {
+            self.warnings.push(format!("{}; {}", kept.report(name), kept.remedy()));
+        }
+        self.incomplete.extend(all.iter().map(|(name, _)| *name));
+        self.facts.extend(kept_rows_facts(all));
+    }
+
     fn add_defects(&mut self, lake: &'a Lake, departed: &BTreeSet<String>) {
-        let updated = lake.state.ledger.tables.iter().filter(|(name, _)| !departed.contains(*name));
+        // The remedy below would remove kept rows without showing them.
+        let tables = lake.state.ledger.tables.iter().filter(|(_, entry)| entry.kept.is_none());
+        let updated = tables.filter(|(name, _)| !departed.contains(*name));
         let all: Vec<_> =
             updated.filter_map(|(name, entry)| Some((name, entry, entry.defect()?))).collect();
         let [(name, entry, cause), others @ ..] = &all[..] else { return };

@@ -29,6 +29,6 @@ pub(crate) use rewrite::Conversion;
 pub(crate) use saved_index::remove_unused_indexes;
 pub(crate) use scan::{Scan, scan};
 pub(crate) use state::Incidents;
-pub(crate) use sweep::SnapshotEnd;
+pub(crate) use sweep::{AbsentRows, SnapshotEnd, SweepScope};
 pub(crate) use withdrawal::withdraw_fields;
 pub(crate) use writer::TableWriter;

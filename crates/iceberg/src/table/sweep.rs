@@ -15,6 +15,23 @@ pub(crate) enum SnapshotEnd {
     KeysLost,
 }
 
+/// The number of rows of which a snapshot has delivered no version.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct AbsentRows {
+    pub(crate) rows: u64,
+    /// The number of all rows, including those.
+    pub(crate) table_rows: u64,
+}
+
+/// The rows that the end of a snapshot deletes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum SweepScope {
+    /// Every row that was not written since the snapshot began.
+    Unconfirmed,
+    /// Only the earlier duplicates of delivered rows, which a table without a key has.
+    Duplicates,
+}
+
 /// Counts, for each hash, the rows that were written since a source snapshot began.
 pub(super) struct Sweep {
     confirmed: Runs,
@@ -66,8 +83,33 @@ impl Sweep {
         self.confirmed.find(hashes, |index, count| found(index, count.cast_signed()))
     }
 
-    /// Deletes the unconfirmed rows, and returns their number.
-    pub(super) fn finish(self, contents: &mut Contents) -> Result<u64> {
+    /// Counts the rows whose hash the snapshot has not confirmed.
+    pub(super) fn absent_rows(&self, contents: &mut Contents) -> Result<AbsentRows> {
+        contents.with_index(|index, files| {
+            let mut rows = index.sorted()?;
+            let mut confirmed = self.confirmed.sorted()?;
+            let mut hash = None;
+            let mut delivered = 0;
+            let mut absent = AbsentRows::default();
+            while let Some(entry) = rows.next_entry()? {
+                if !files.is_live(entry.value) {
+                    continue;
+                }
+                if hash.replace(entry.hash) != Some(entry.hash) {
+                    delivered = confirmed.sum(entry.hash)?;
+                    absent.table_rows += delivered;
+                }
+                if delivered == 0 {
+                    absent.rows += 1;
+                    absent.table_rows += 1;
+                }
+            }
+            Ok(absent)
+        })
+    }
+
+    /// Deletes the rows of `scope`, and returns their number.
+    pub(super) fn finish(self, contents: &mut Contents, scope: SweepScope) -> Result<u64> {
         contents.with_index(|index, files| {
             let mut rows = index.sorted()?;
             let mut confirmed = self.confirmed.sorted()?;
@@ -80,6 +122,9 @@ impl Sweep {
                 }
                 if hash.replace(entry.hash) != Some(entry.hash) {
                     to_keep = confirmed.sum(entry.hash)?;
+                    if to_keep == 0 && scope == SweepScope::Duplicates {
+                        to_keep = u64::MAX;
+                    }
                 }
                 if to_keep > 0 {
                     to_keep -= 1;

@@ -9,7 +9,7 @@ use super::files::{Files, TrackedFile};
 use super::maintain::Maintenance;
 use super::rebase::MovedRows;
 use super::state::State;
-use super::sweep::{SnapshotEnd, Sweep};
+use super::sweep::{AbsentRows, SnapshotEnd, Sweep, SweepScope};
 use super::{Conversion, Counts, Incidents, TableOptions};
 use crate::catalog::{Catalog, LoadedTable};
 use crate::data::{Row, Value};
@@ -291,15 +291,23 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Deletes the rows that were not written since `begin_snapshot`.
-    pub(crate) fn end_snapshot(&mut self) -> Result<SnapshotEnd> {
+    /// Counts the rows that the running snapshot has not delivered.
+    pub(crate) fn absent_rows(&mut self) -> Result<AbsentRows> {
+        self.apply_batch()?;
+        let Some(sweep) = &self.sweep else { return Ok(AbsentRows::default()) };
+        sweep.absent_rows(&mut self.contents).map_err(|error| self.explain(error))
+    }
+
+    /// Deletes the rows of `scope` that were not written since `begin_snapshot`.
+    pub(crate) fn end_snapshot(&mut self, scope: SweepScope) -> Result<SnapshotEnd> {
         if self.keys_lost {
             self.cancel_snapshot()?;
             return Ok(SnapshotEnd::KeysLost);
         }
         self.apply_batch()?;
         if let Some(sweep) = self.sweep.take() {
-            let deleted = sweep.finish(&mut self.contents).map_err(|error| self.explain(error))?;
+            let deleted =
+                sweep.finish(&mut self.contents, scope).map_err(|error| self.explain(error))?;
             self.counts.rows_deleted_by_snapshots += deleted;
             self.has_changes = true;
         }
@@ -332,7 +340,7 @@ impl TableWriter {
         if !identity.matches(&self.contents.identity) {
             // The confirmed hashes become meaningless, so the unconfirmed rows must go now.
             if self.sweep.as_ref().is_some_and(Sweep::has_rows) {
-                self.end_snapshot()?;
+                self.end_snapshot(SweepScope::Unconfirmed)?;
             }
             self.contents.index = None;
             self.moved_rows = self.moved_rows.max(MovedRows::ByAllColumns);

@@ -9,10 +9,11 @@ use highwater_connector::{name_part, qualified_name};
 use highwater_control::connector::{Connectors, has_snapshot_rows};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::{SnapshotCause, kept_rows_error, request_automatic_snapshots};
 use highwater_control::kind::{TargetCheck, TargetState, incomplete};
 use highwater_control::remedy::RETRY;
 use highwater_control::selection::{Narrowing, selected};
-use highwater_control::server::tables::{described_tables, request_snapshots};
+use highwater_control::server::tables::described_tables;
 use highwater_control::server::{Server, path};
 use highwater_control::text::{plain, printable, shell_word};
 use highwater_verify::{Cause, Database, Engine, TableName};
@@ -35,6 +36,9 @@ const DROPPED: &str = "dropped";
 /// The `defect` value with which the sink marks a target table that has a column without values.
 /// Only a snapshot can fill that column.
 const UNFILLED: &str = "unfilled";
+
+/// The `defect` value with which the sink marks a target table whose extra rows it has kept.
+const KEPT_ROWS: &str = "kept_rows";
 
 /// The defect of a table that lacks rows or values which an earlier selection left out.
 const NEWLY_SELECTED: &str = "newly_selected";
@@ -201,7 +205,7 @@ impl<'a> Copies<'a> {
             printable(what.as_bytes()),
             tables.len()
         ));
-        match request_snapshots(api, connector, &tables).await {
+        match request_automatic_snapshots(api, connector, &tables, SnapshotCause::Gap).await {
             // The next check reports the tables that the sink had written.
             Err(error) if !matches!(error.exit, Exit::Refused | Exit::NotFound) => Err(error),
             _ => Ok(self.refilled()),
@@ -371,7 +375,14 @@ impl TargetCheck for Copies<'_> {
         for expected in tables.iter_mut().filter(|expected| unfilled.contains(&expected.table)) {
             expected.defect = Some(NEWLY_SELECTED.to_owned());
         }
-        self.refill(api, names, tables, is_lost).await
+
+        // Another snapshot would keep the same rows, so only an operator can end this defect.
+        let is_kept = |expected: &mut Expected| expected.defect.as_deref() == Some(KEPT_ROWS);
+        let kept: Vec<_> = tables.extract_if(.., is_kept).collect();
+        match (self.refill(api, names, tables, is_lost).await?, kept.first()) {
+            (TargetState::Complete, Some(first)) => Err(kept_rows_error(names, &first.table)),
+            (state, _) => Ok(state),
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) use keyless::{merge_runs, net_steps};
 pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};
 pub(crate) use new_table::{NewColumn, NewTable};
-pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys};
+pub(crate) use snapshot::{SNAPSHOT_KEYS, SnapshotKeys, removal_count};
 pub(crate) use spelling::Spelling;
 pub(crate) use table::{
     Binding, Column, MARKER, Marker, Table, addition, alterations, creation, declared_type,

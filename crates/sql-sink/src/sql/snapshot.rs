@@ -110,10 +110,21 @@ impl SnapshotKeys {
         format!("DELETE FROM {SNAPSHOT_KEYS} WHERE connector_id = {}", id(connector))
     }
 
-    pub(crate) fn sweep(&self, engine: Engine, is_soft: bool) -> String {
-        let (table, joined) = (&self.table, self.joined());
+    /// Returns the query that has a row if any key hash of the table is left.
+    pub(crate) fn any(&self) -> String {
+        format!("SELECT 1 FROM {SNAPSHOT_KEYS} WHERE table_id = {} LIMIT 1", self.table_id)
+    }
+
+    /// Returns the SQL condition for a row that the snapshot has not delivered.
+    pub(crate) fn is_unseen(&self) -> String {
         // Statistics do not know of a new table_id, so a join that the planner orders could be quadratic.
-        let is_unseen = format!("(SELECT true FROM {SNAPSHOT_KEYS} k WHERE {joined})");
+        format!("(SELECT true FROM {SNAPSHOT_KEYS} k WHERE {})", self.joined())
+    }
+
+    pub(crate) fn sweep(&self, engine: Engine, is_soft: bool) -> String {
+        let table = &self.table;
+        let joined = self.joined();
+        let is_unseen = self.is_unseen();
         let join = format!("{table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {joined}");
         match (engine, is_soft) {
             (Engine::Postgres, false) => format!("DELETE FROM {table} t WHERE {is_unseen}"),
@@ -126,6 +137,22 @@ impl SnapshotKeys {
             (Engine::MySql, true) => format!("UPDATE {join} SET t.{DELETED} = true"),
         }
     }
+}
+
+/// Returns the query for the number of a table's rows within `scope`, and for the number of those
+/// that meet `is_removed`. If `is_soft` is true, rows that are marked as deleted do not count.
+pub(crate) fn removal_count(
+    table: &str,
+    scope: Option<&str>,
+    is_removed: &str,
+    is_soft: bool,
+) -> String {
+    let scope = scope.unwrap_or("TRUE");
+    let is_live = if is_soft { format!("{DELETED} IS NOT TRUE") } else { "TRUE".to_owned() };
+    format!(
+        "SELECT count(*), count(CASE WHEN {is_removed} THEN 1 END) FROM {table} t \
+         WHERE ({scope}) AND {is_live}"
+    )
 }
 
 /// Returns the statements that remove all rows from the given tables. If a table comes with an SQL

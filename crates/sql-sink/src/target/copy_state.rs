@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_destination::internal::KeptRows;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
@@ -20,6 +21,9 @@ use crate::sql::literal;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Defect {
+    /// The target table has rows that a snapshot did not deliver, and that need an operator's consent
+    /// to be removed.
+    KeptRows,
     /// A source change was not applied to the target table. A connector skipped the
     /// change, its record lacked values, or it matched no target row.
     MissedChanges,
@@ -29,8 +33,8 @@ pub(crate) enum Defect {
     Dropped,
 }
 
-/// The target tables that differ from their source, each with the reason.
-pub(crate) type Defects = BTreeMap<String, Defect>;
+/// The states of the target tables that differ from their source.
+pub(crate) type Defects = BTreeMap<String, CopyState>;
 
 /// The progress of a table's running snapshot. It is discarded if a record is skipped, because the
 /// snapshot is then incomplete.
@@ -72,6 +76,8 @@ pub(crate) enum CopyEvent {
     /// The target table no longer lacks values, because the source has dropped all the columns
     /// whose values were missing.
     Filled,
+    /// The sink no longer removes rows, so the kept ones are there on purpose.
+    RowsAccepted,
 }
 
 /// The names that identify a table's replication state (`CopyState`): the target table and its
@@ -101,10 +107,17 @@ impl Shape {
 #[serde(default)]
 pub(crate) struct CopyState {
     /// The name of the source table. `highwater replicate` looks up the state by this name.
-    source: Option<String>,
+    pub(super) source: Option<String>,
     pub(crate) is_written: bool,
     pub(crate) defect: Option<Defect>,
     snapshot: Option<Snapshot>,
+    /// The rows that the sink has not removed. `defect` is then set too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kept: Option<KeptRows>,
+    /// Whether the rows of the running snapshot are left out, because the table has no key and keeps
+    /// its old rows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) declines_snapshot: bool,
 }
 
 impl CopyState {
@@ -113,17 +126,25 @@ impl CopyState {
             CopyEvent::Written => self.is_written = true,
             CopyEvent::Missing => {
                 self.defect = Some(Defect::Dropped);
+                self.kept = None;
                 self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
             }
             CopyEvent::Created => self.snapshot = self.snapshot.and(Some(Snapshot::Running)),
             CopyEvent::SnapshotBegin { has_table } => {
+                self.declines_snapshot = false;
                 self.snapshot =
                     Some(if has_table { Snapshot::Running } else { Snapshot::AwaitingTable });
             }
             CopyEvent::SnapshotEnd => {
-                if self.snapshot.take().is_some_and(|ended| ended != Snapshot::Outdated) {
-                    self.defect = None;
+                self.declines_snapshot = false;
+                if let Some(ended) = self.snapshot.take() {
+                    self = self.after(CopyEvent::RowsAccepted);
+                    self.defect = self.defect.filter(|_| ended == Snapshot::Outdated);
                 }
+            }
+            CopyEvent::RowsAccepted => {
+                self.kept = None;
+                self.defect = self.defect.filter(|defect| *defect != Defect::KeptRows);
             }
             CopyEvent::Skipped => self.snapshot = None,
             // A running snapshot still reads the row that such a change did not find.
@@ -137,7 +158,8 @@ impl CopyState {
                 self.snapshot.take_if(|snapshot| *snapshot == Snapshot::Running);
             }
             CopyEvent::Filled => {
-                self.defect = self.defect.filter(|defect| *defect != Defect::Unfilled)
+                let kept = self.kept.as_ref().map(|_| Defect::KeptRows);
+                self.defect = self.defect.filter(|defect| *defect != Defect::Unfilled).or(kept);
             }
         }
         self
@@ -154,7 +176,7 @@ impl CopyState {
 
     /// Parses a stored state from JSON. If the JSON is invalid, the target table is treated as
     /// having missed a change, never as complete.
-    fn parse(json: &str) -> Self {
+    pub(super) fn parse(json: &str) -> Self {
         serde_json::from_str(json)
             .unwrap_or_else(|_| Self::default().after(CopyEvent::MissedChange))
     }
@@ -198,9 +220,11 @@ impl Target {
         self.prefetched_rows(&row_name(&table.to_string())).is_some()
     }
 
+    /// Returns the states of the target tables that differ from their source.
     pub(crate) async fn defects(&mut self) -> Result<Defects> {
-        let states = self.copy_states("source_name NOT LIKE '%\"defect\":null%'").await?;
-        Ok(states.into_iter().filter_map(|(table, state)| Some((table, state.defect?))).collect())
+        let mut states = self.copy_states("source_name NOT LIKE '%\"defect\":null%'").await?;
+        states.retain(|_, state| state.defect.is_some());
+        Ok(states)
     }
 
     /// Updates the stored state that says whether a target table matches its source table,
@@ -210,8 +234,40 @@ impl Target {
     }
 
     pub(crate) async fn note_named(&mut self, name: CopyName, event: CopyEvent) -> Result<()> {
+        self.change_state(name, |state| state.after(event)).await
+    }
+
+    /// Records that a table keeps rows which the sink would otherwise have removed.
+    pub(crate) async fn note_kept(&mut self, name: CopyName, kept: KeptRows) -> Result<()> {
+        let keep = |state: CopyState| CopyState {
+            defect: state.defect.or(Some(Defect::KeptRows)),
+            kept: Some(kept),
+            ..state
+        };
+        self.change_state(name, keep).await
+    }
+
+    /// Records that the rows of the snapshot which has just begun are not written.
+    pub(crate) async fn decline_snapshot(&mut self, name: CopyName) -> Result<()> {
+        let decline = |state| CopyState { snapshot: None, declines_snapshot: true, ..state };
+        self.change_state(name, decline).await
+    }
+
+    /// Ends the reports of kept rows, for a sink whose settings keep all rows.
+    pub(crate) async fn accept_kept_rows(&mut self) -> Result<()> {
+        for (table, old) in self.copy_states("source_name LIKE '%\"kept\":%'").await? {
+            self.replace_state(&table, &old, &old.clone().after(CopyEvent::RowsAccepted)).await?;
+        }
+        Ok(())
+    }
+
+    async fn change_state(
+        &mut self,
+        name: CopyName,
+        change: impl FnOnce(CopyState) -> CopyState,
+    ) -> Result<()> {
         let old = self.copy_state(&name.table).await?;
-        let new = old.clone().after(event);
+        let new = change(old.clone());
         if new == old {
             return Ok(());
         }
@@ -244,7 +300,7 @@ impl Target {
     }
 
     async fn replace_state(&mut self, table: &str, old: &CopyState, new: &CopyState) -> Result<()> {
-        self.has_new_defects |= old.defect != new.defect;
+        self.has_new_defects |= old.defect != new.defect || old.kept != new.kept;
         let (name, json) = (row_name(table), serde_json::to_string(new).unwrap_or_default());
         let row = format!("target_table = {name} AND connector = {}", literal(&self.connector));
         if !new.needs_row() {
@@ -285,5 +341,22 @@ mod tests {
         ] {
             assert_eq!(defect(events), Some(Defect::Dropped), "{events:?}");
         }
+    }
+
+    #[test]
+    fn kept_rows_are_remembered_until_a_whole_snapshot_ends() {
+        let stored = r#"{"defect":"kept_rows","kept":{"rows":5,"cause":"extra_rows"}}"#;
+        let is_reported = |events: &[CopyEvent]| {
+            let state = events.iter().copied().fold(CopyState::parse(stored), CopyState::after);
+            assert_eq!(state.kept.is_some(), state.defect.is_some(), "{events:?}");
+            state.kept.is_some()
+        };
+        let begin = CopyEvent::SnapshotBegin { has_table: true };
+
+        assert!(is_reported(&[begin]));
+        assert!(is_reported(&[begin, Skipped, SnapshotEnd]));
+        assert!(is_reported(&[CopyEvent::Unfilled, CopyEvent::Filled]));
+        assert!(!is_reported(&[begin, SnapshotEnd]));
+        assert!(!is_reported(&[CopyEvent::RowsAccepted]));
     }
 }

@@ -14,16 +14,17 @@ use super::cascade::are_alike;
 use super::evolution::{Mode, not_settled};
 use super::key_change::{join_key_changes, join_whole_rows, mark_replaced_rows};
 use super::merging::name_partition;
+use super::removal::keyless_read;
 use super::status::Counts;
 use super::tables::{Destination, Tables};
 use super::waiting::Waiting;
-use super::{Entry, Item, is_cleanup};
+use super::{Entry, Item, is_cleanup, is_repair};
 use crate::error::{Result, SinkError, bad_record, code, unreadable};
 use crate::evolve::Mapping;
 use crate::record::{Action, Cell, Change};
 use crate::schema::Follower;
 use crate::settings::{Settings, WriteMode};
-use crate::sql::{Binding, Dialect as _, SNAPSHOT_KEYS, SnapshotKeys, Statement};
+use crate::sql::{Binding, Dialect as _, SnapshotKeys, Statement};
 use crate::target::{Checkpoint, Cleanup, CopyEvent, Target, is_own_table};
 use crate::types::{Conversions, Engine};
 
@@ -76,6 +77,14 @@ pub(super) fn kind(entry: &Entry) -> Kind {
         _ if is_cleanup(entry) => Kind::Cleanups,
         _ => Kind::Rows,
     }
+}
+
+/// Returns true if two adjacent records can be applied in one group.
+fn belong_together(a: &Entry, b: &Entry) -> bool {
+    // The rows of a snapshot without a key are written or declined together.
+    let is_same_read =
+        keyless_read(a).map(|it| it.shape.id) == keyless_read(b).map(|it| it.shape.id);
+    kind(a) == kind(b) && kind(a) != Kind::Alone && are_alike(a, b) && is_same_read
 }
 
 impl Applier {
@@ -237,8 +246,7 @@ impl Applier {
         self.is_ordered = false;
         self.write_ahead(&mut batch[loaded..]).await.map_err(|error| (0, error))?;
         let batch = &*batch;
-        let groups = batch[loaded..]
-            .chunk_by(|a, b| kind(a) == kind(b) && kind(a) != Kind::Alone && are_alike(a, b));
+        let groups = batch[loaded..].chunk_by(belong_together);
         let ends = groups
             .scan(loaded, |end, group| Some(std::mem::replace(end, *end + group.len())..*end));
         let mut ranges: Vec<_> = ends.collect();
@@ -251,7 +259,7 @@ impl Applier {
             let outcome = self.attempt(entries).await;
             self.note_spellings(entries);
             match outcome {
-                Ok(()) => entries.iter().for_each(|it| self.counts.conversions += it.conversions),
+                Ok(()) => self.count(entries),
                 // Splitting a failed group finds the bad record. It also ends in the source's order
                 // of statements, in case grouping caused the error.
                 Err(error)
@@ -282,6 +290,13 @@ impl Applier {
         Ok(())
     }
 
+    fn count(&mut self, applied: &[Entry]) {
+        for entry in applied {
+            self.counts.conversions += entry.conversions;
+            self.counts.repaired += u64::from(is_cleanup(entry) && is_repair(entry));
+        }
+    }
+
     /// Applies entries that all have the same `Kind`. If the target rejects a record, the
     /// transaction is left as it was before the call.
     async fn attempt(&mut self, entries: &[Entry]) -> Result<()> {
@@ -299,22 +314,25 @@ impl Applier {
             }
             Some(Action::Truncate) => {
                 self.note_unordered(entries).await?;
-                let tables =
-                    entries.iter().filter_map(|entry| entry.action()).map(|(binding, _)| binding);
-                self.clear(&tables.collect::<Vec<_>>()).await
+                self.truncate(entries).await
             }
+            _ if self.is_declined(first).await? => Ok(()),
             _ => self.write_with_actions(entries).await,
         }
     }
 
-    /// Removes the rows of the given source tables from their target tables.
-    async fn clear(&mut self, tables: &[&Binding]) -> Result<()> {
+    /// Removes the rows of truncated source tables from their target tables.
+    async fn truncate(&mut self, entries: &[Entry]) -> Result<()> {
+        let mut tables = Vec::new();
         let mut scopes = Vec::new();
-        for binding in tables {
+        for (binding, _) in entries.iter().filter_map(|entry| entry.action()) {
             self.discard_waiting(binding);
-            scopes.push(self.scope(binding).await?);
+            if self.may_truncate(binding).await? {
+                tables.push(binding);
+                scopes.push(self.scope(binding).await?);
+            }
         }
-        self.clear_where(tables, &scopes).await.map(drop)
+        self.clear_where(&tables, &scopes).await.map(drop)
     }
 
     /// Removes all rows of each table, or those that satisfy its condition in `scopes`. Returns the
@@ -353,9 +371,7 @@ impl Applier {
     ) -> Result<Option<SnapshotKeys>> {
         let Some(keys) = self.snapshot_keys(binding) else { return Ok(None) };
         if !self.snapshots.contains_key(&keys.table_id) {
-            let sql =
-                format!("SELECT 1 FROM {SNAPSHOT_KEYS} WHERE table_id = {} LIMIT 1", keys.table_id);
-            let is_running = !self.target.query(&sql).await?.is_empty();
+            let is_running = !self.target.query(&keys.any()).await?.is_empty();
             self.snapshots.insert(keys.table_id, is_running);
         }
         Ok(Some(keys).filter(|keys| self.snapshots.get(&keys.table_id) == Some(&true)))
@@ -378,18 +394,16 @@ impl Applier {
                 CopyEvent::Skipped
             }
         };
+        // The end of a snapshot clears this part of the state, so it is read first.
+        let has_kept_rows = *action == Action::SnapshotEnd
+            && self.target.copy_state(&shape.copy_name().table).await?.kept.is_some();
         self.target.note(shape, event).await?;
         let Some(binding) = entry.binding.as_deref() else { return Ok(()) };
         self.loads.remove(&binding.name);
         let (running, sweeps) = (self.running_snapshot(binding).await?, self.settings.sweeps);
         if let Some(keys) = &running {
             if *action == Action::SnapshotEnd && sweeps {
-                let is_soft = self.settings.write_mode == WriteMode::SoftDelete;
-                let statements = [keys.sweep(self.settings.engine(), is_soft).into()];
-                let cleanup =
-                    Cleanup { tables: &[binding], statements: &statements, empties: false };
-                self.counts.swept +=
-                    self.target.clean_up(&self.settings, &cleanup).await.map_err(untolerated)?;
+                self.sweep(entry, binding, keys, has_kept_rows).await?;
             }
             self.void_snapshots(Some(keys)).await?;
         }
@@ -400,9 +414,7 @@ impl Applier {
             }
             let has_no_key = binding.shape.is_complete && binding.shape.key.is_empty();
             let Some(keys) = self.snapshot_keys(binding).filter(|_| !has_no_key) else {
-                // Without a key, the snapshot's rows would be added to the old ones.
-                self.begin_load(binding);
-                return self.clear(&[binding]).await;
+                return self.replace_keyless(entry, binding).await;
             };
             let scope = self.scope(binding).await?;
             let record = [keys.record(scope.as_deref()).into()];

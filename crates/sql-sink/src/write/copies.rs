@@ -284,7 +284,8 @@ impl Applier {
             let remedy = "give them different tables with collection.name.format, and request a snapshot of each";
             return Err(stop(code::TABLE, what, remedy));
         }
-        let is_copy = |table: &Table| other.recognizes(table) != Some(false) && !other.is_shared;
+        let is_shared = other.is_shared || self.is_written_by_another(shape).await?;
+        let is_copy = |table: &Table| other.recognizes(table) != Some(false) && !is_shared;
         let (aside, stays) = (other.aside_name(), table.clone().filter(|table| !is_copy(table)));
         if table.is_some() && stays.is_none() {
             self.rename_table(name, &aside).await?;
@@ -395,9 +396,12 @@ impl Applier {
         // The name in the record may belong to another table by now.
         let shape = subject.shape.modified(|shape| shape.table = mapping.table.clone());
         let found = self.find_copy(Subject { shape: &shape, ..subject }, mapping).await?;
-        let removes =
-            self.follows_tables(subject.identity) && self.settings.is_exact_copy() && is_known;
         let engine = self.settings.engine();
+        let mut removes =
+            self.follows_tables(subject.identity) && self.settings.is_exact_copy() && is_known;
+        if let Some(table) = found.as_ref().filter(|_| removes) {
+            removes = self.may_truncate(&self.bare_binding(&shape, table)?).await?;
+        }
         let (mut had_rows, mut is_kept) = (false, found.is_some());
         if let Some(table) = found.as_ref().filter(|_| removes) {
             had_rows = !self

@@ -15,7 +15,7 @@ use crate::error::{Cause, Result, SinkError, code, retry};
 use crate::evolve::{Mapping, Planner, Step};
 use crate::record::{Action, Change, Identity, SOURCE_PARTITION, Shape};
 use crate::settings::Evolution;
-use crate::sql::{Binding, Table};
+use crate::sql::Table;
 use crate::target::{CopyEvent, not_defined};
 use crate::types::Engine;
 
@@ -358,6 +358,7 @@ impl Applier {
         let statements = match step.without_values(planner) {
             Some(statements) => statements,
             None => {
+                self.check_emptying(&self.bare_binding(planner.shape, planner.table)?).await?;
                 self.empty(planner.shape, planner.table).await?;
                 vec![sql]
             }
@@ -396,8 +397,7 @@ impl Applier {
 
     /// Removes all rows of a table.
     pub(super) async fn empty(&mut self, shape: &Shape, table: &Table) -> Result<u64> {
-        let binding =
-            Binding::new(self.settings.engine(), &shape.bare(), &Arc::new(table.clone()))?;
+        let binding = self.bare_binding(shape, table)?;
         // PostgreSQL answers no query after the error.
         let (columns, mut removals) = (table.keys.concat(), Vec::new());
         if table.is_linked && !columns.is_empty() {

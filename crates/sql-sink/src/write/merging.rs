@@ -299,8 +299,10 @@ impl Applier {
     }
 
     async fn remove_rows(&mut self, shape: &Shape, table: &Table, condition: &str) -> Result<u64> {
-        let binding =
-            Binding::new(self.settings.engine(), &shape.bare(), &Arc::new(table.clone()))?;
+        let binding = self.bare_binding(shape, table)?;
+        if !self.may_truncate(&binding).await? {
+            return Ok(0);
+        }
         self.clear_where(&[&binding], &[Some(condition.to_owned())]).await
     }
 

@@ -4,7 +4,7 @@ use super::Entry;
 use super::apply::Applier;
 use crate::error::Result;
 use crate::evolve::Mapping;
-use crate::target::CopyEvent;
+use crate::target::{CopyEvent, Defect};
 
 impl Applier {
     /// Reports the table of a record that `errors.tolerance` has skipped.
@@ -28,7 +28,8 @@ impl Applier {
         let reported = self.target.defects().await?;
         let is_due = |it: &&Mapping| {
             let has_copy = !it.is_dropped && !it.columns.is_empty() && it.table != it.aside_name();
-            has_copy && !reported.contains_key(&it.table.to_string())
+            let defect = reported.get(&it.table.to_string()).and_then(|state| state.defect);
+            has_copy && defect < Some(Defect::MissedChanges)
         };
         for mapping in Vec::from_iter(self.mappings.values().filter(is_due).cloned()) {
             self.note_copy(&mapping, CopyEvent::MissedChange).await?;

@@ -4,7 +4,7 @@
 //! `store` claims the checkpoints.
 //! `reader` decodes records while `writer` applies the previous batch. `tables` finds or
 //! creates each record's target table. `evolution`, `copies` and `merging` use a source table's ids
-//! to track it through schema changes.
+//! to track it through schema changes. `removal` guards the rows that no source change deletes.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
@@ -23,6 +23,7 @@ mod missed;
 mod near_matches;
 mod net;
 mod reader;
+mod removal;
 mod rows;
 mod status;
 mod store;
@@ -100,10 +101,13 @@ fn is_cleanup(entry: &Entry) -> bool {
             && entry.hw.as_ref().is_some_and(|hw| hw.lane.is_none())
             && entry.record.headers.iter().any(|(name, _)| name == TABLE_HEADER)
     };
-    let is_repair = || entry.record.headers.iter().any(|(name, _)| name == repair::HEADER);
     matches!(entry.action(), Some((_, Action::Delete(_))))
         && (entry.key_change.is_some()
             || entry.is_replaced
             || is_snapshot_tombstone()
-            || is_repair())
+            || is_repair(entry))
+}
+
+fn is_repair(entry: &Entry) -> bool {
+    entry.record.headers.iter().any(|(name, _)| name == repair::HEADER)
 }

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use highwater_connector::Retry;
 
 use super::apply::{Applier, Kind, kind};
+use super::removal::keyless_read;
 use super::rows::Order;
 use super::waiting::Waiting;
 use super::{Entry, is_from_snapshot};
@@ -102,5 +103,5 @@ impl Applier {
 }
 
 fn is_plain(entry: &Entry) -> bool {
-    kind(entry) == Kind::Rows && entry.parent_change.is_none()
+    kind(entry) == Kind::Rows && entry.parent_change.is_none() && keyless_read(entry).is_none()
 }

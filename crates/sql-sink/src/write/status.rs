@@ -1,8 +1,11 @@
 //! The counters and warnings that the database writer reports to its sink task.
 
 use highwater_connector::Fact;
+use highwater_destination::internal::{
+    KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
+};
 
-use crate::target::{Defect, Defects, dismissal};
+use crate::target::{Defect, Defects, deregistration, dismissal};
 use crate::types::Conversions;
 
 /// Counters for the connector's status, such as the rows written and the changes that the source
@@ -16,6 +19,8 @@ pub(super) struct Counts {
     /// The number of changes that matched no row in a table without a key.
     pub(super) not_found: u64,
     pub(super) swept: u64,
+    /// The number of rows that repairs have removed one by one.
+    pub(super) repaired: u64,
     pub(super) gaps: u64,
     /// The number of records that were written without foreign key checks after a violation.
     pub(super) unchecked: u64,
@@ -28,6 +33,7 @@ impl std::ops::AddAssign for Counts {
         self.incomplete += other.incomplete;
         self.not_found += other.not_found;
         self.swept += other.swept;
+        self.repaired += other.repaired;
         self.gaps += other.gaps;
         self.unchecked += other.unchecked;
         self.conversions += other.conversions;
@@ -46,7 +52,34 @@ pub(super) struct Status {
     pub(super) schema_warning: Option<String>,
 }
 
+/// The number of tables with kept rows that get a warning each.
+const MAX_KEPT_WARNINGS: usize = 10;
+
+fn kept_rows_warning(table: &str, kept: &KeptRows) -> String {
+    let remedy = match kept.other_writer() {
+        Some(connector) => format!(
+            "to merge on purpose, give this sink truncate.enabled=false and \
+             snapshot.delete.enabled=false. If {connector} no longer exists, run {} in \
+             the target; then {}",
+            deregistration(connector),
+            kept.remedy()
+        ),
+        None => kept.remedy(),
+    };
+    format!("{}; {remedy}", kept.report(table))
+}
+
 impl Status {
+    fn kept_rows(&self) -> impl Iterator<Item = (&str, &KeptRows)> {
+        self.defects.iter().filter_map(|(table, state)| Some((&**table, state.kept.as_ref()?)))
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let kept = self.kept_rows().take(MAX_KEPT_WARNINGS);
+        let kept = kept.map(|(table, kept)| kept_rows_warning(table, kept));
+        kept.chain(self.warning().or_else(|| self.schema_warning.clone())).collect()
+    }
+
     fn warning(&self) -> Option<String> {
         if let Some((_, table)) = self.waiting_rows.as_ref() {
             return Some(format!(
@@ -54,8 +87,11 @@ impl Status {
                  if the source does not have that index, drop it in the target"
             ));
         }
-        let (table, defect) = self.defects.iter().rev().max_by_key(|(_, defect)| **defect)?;
-        let cause = match defect {
+        // The remedy below would remove kept rows without showing them.
+        let others = self.defects.iter().filter(|(_, state)| state.kept.is_none());
+        let (table, state) = others.rev().max_by_key(|(_, state)| state.defect)?;
+        let cause = match state.defect? {
+            Defect::KeptRows => return None,
             Defect::Dropped => "was dropped in the target, and has only the later changes",
             Defect::Unfilled => "may have wrong or missing values since a schema change",
             Defect::MissedChanges => "has changes that could not be applied completely",
@@ -72,10 +108,19 @@ impl Status {
     }
 
     pub(super) fn facts(&self) -> Vec<Fact> {
-        let Counts { rows: _, incomplete, not_found, swept, gaps, unchecked, conversions } =
-            self.counts;
+        let Counts {
+            rows: _,
+            incomplete,
+            not_found,
+            swept,
+            repaired,
+            gaps,
+            unchecked,
+            conversions,
+        } = self.counts;
         let rare = [
-            ("rows_deleted_by_snapshots", swept),
+            (SWEPT_ROWS_FACT, swept),
+            (REPAIRED_ROWS_FACT, repaired),
             ("rows_incomplete", incomplete),
             ("rows_not_found", not_found),
             ("gaps", gaps),
@@ -84,15 +129,16 @@ impl Status {
         ];
         let rare = rare.into_iter().chain(conversions.facts());
         let all = rare.filter(|(_, count)| *count > 0);
-        let warning = self.warning().or_else(|| self.schema_warning.clone());
-        let warning = warning.map(|warning| ("warnings", warning));
-        let dropped = self.defects.iter().filter(|(_, defect)| **defect == Defect::Dropped);
+        let warnings = self.warnings();
+        let warning = (!warnings.is_empty()).then(|| ("warnings", warnings.join("\n")));
+        let dropped = self.defects.iter().filter(|(_, it)| it.defect == Some(Defect::Dropped));
         let names: Vec<_> = dropped.map(|(table, _)| table.as_str()).collect();
         let recreated = (!names.is_empty()).then(|| ("tables_recreated", names.join(", ")));
         let names: Vec<_> = self.defects.keys().map(String::as_str).collect();
         let copies = (!names.is_empty()).then(|| ("copies_incomplete", names.join(", ")));
         let waiting = self.waiting_rows.as_ref().map(|(_, table)| ("table_waiting", table.clone()));
         let texts = [waiting, copies, recreated, warning].into_iter().flatten();
+        let texts = texts.chain(kept_rows_facts(self.kept_rows()));
         all.map(|(name, count)| (name, count.to_string())).chain(texts).collect()
     }
 }

@@ -222,6 +222,9 @@ impl Destination for Writer {
         if self.applier.settings.engine() == Engine::Postgres && self.checkpoints.len() == 1 {
             self.applier.target.restore_key().await?;
         }
+        if !self.applier.settings.sweeps {
+            self.applier.target.accept_kept_rows().await?;
+        }
         self.check_copies().await?;
         self.report_defects().await?;
         for partition in self.checkpoints.keys() {

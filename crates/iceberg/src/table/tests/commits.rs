@@ -7,7 +7,7 @@ use crate::catalog::Catalog;
 use crate::data::Value;
 use crate::format::{Properties, Type};
 use crate::table::state::{PROPERTY, State};
-use crate::table::{COMPLETE, SnapshotEnd, TableOptions};
+use crate::table::{COMPLETE, SnapshotEnd, SweepScope, TableOptions};
 
 #[test]
 fn a_commit_succeeds_once_despite_lost_answers_and_conflicts() {
@@ -103,7 +103,7 @@ fn a_snapshot_whose_keys_are_damaged_deletes_nothing() {
     lake.overwrite(&writer.state.confirmed_keys.unwrap()[0].path, vec![0; 24]);
     lake.write([]);
     let mut writer = lake.write([]);
-    assert_eq!(writer.end_snapshot().unwrap(), SnapshotEnd::KeysLost);
+    assert_eq!(writer.end_snapshot(SweepScope::Unconfirmed).unwrap(), SnapshotEnd::KeysLost);
     commit(&mut writer);
     assert_eq!(lake.rows().len(), 2);
 }

@@ -8,7 +8,7 @@ use super::lake::{Fault, Lake, schema, sorted};
 use crate::data::{Row, Value};
 use crate::error::Result;
 use crate::format::{Field, Type};
-use crate::table::{Conversion, SnapshotEnd, TableOptions, TableWriter};
+use crate::table::{Conversion, SnapshotEnd, SweepScope, TableOptions, TableWriter};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -146,7 +146,7 @@ impl Model {
             }
             Step::EndSnapshot => {
                 self.stale.clear();
-                assert_eq!(writer.end_snapshot()?, SnapshotEnd::Complete);
+                assert_eq!(writer.end_snapshot(SweepScope::Unconfirmed)?, SnapshotEnd::Complete);
             }
             Step::Flush => writer.flush()?,
             Step::CompactOutside => lake.compact_outside(),

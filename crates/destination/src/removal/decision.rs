@@ -1,0 +1,102 @@
+//! Decides whether a read has consent, and whether it may remove rows. No I/O.
+
+use highwater_cdc::internal::ReadReason;
+use highwater_connector::RestartHistory;
+use serde::{Deserialize, Serialize};
+
+/// After a gap, a read may remove this many rows, or a tenth of the table if that is more.
+const SMALL_REMOVAL_ROWS: u64 = 100;
+
+/// The consent that a read has to remove rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Consent {
+    None,
+    /// Whoever created the sink accepted the loss of the rows that the target had then.
+    FirstCopy,
+    /// An operator has asked for this read, or for every recovery.
+    Operator,
+}
+
+/// The circumstances in which a read began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Grounds {
+    pub(super) consent: Consent,
+    pub(super) follows_gap: bool,
+}
+
+impl Grounds {
+    const OPERATOR: Self = Self { consent: Consent::Operator, follows_gap: false };
+    const FIRST_COPY: Self = Self { consent: Consent::FirstCopy, follows_gap: false };
+    const CHANGE: Self = Self { consent: Consent::None, follows_gap: false };
+    const GAP: Self = Self { consent: Consent::None, follows_gap: true };
+
+    pub(super) fn of(reason: ReadReason, written_at_ms: i64, history: &RestartHistory) -> Self {
+        let recovery = if history.always_recovers { Self::OPERATOR } else { Self::GAP };
+
+        // A sink that starts over fills itself from baselines and from older reads. The consent that
+        // such a read once had is used up, so only the sink's own start counts.
+        if let Some(moved) = history.sink_move
+            && (reason == ReadReason::Baseline || written_at_ms <= moved.at_ms)
+        {
+            if moved.is_automatic {
+                return recovery;
+            }
+            if moved.is_reset {
+                return Self::OPERATOR;
+            }
+        }
+
+        match (reason, history.source_move) {
+            (ReadReason::Requested, _) => Self::OPERATOR,
+            (ReadReason::Change, _) => Self::CHANGE,
+            (ReadReason::Gap, _) => Self::GAP,
+            (ReadReason::First, _) if history.starts_over_by_itself => recovery,
+            (ReadReason::First, Some(moved)) if moved.is_automatic => recovery,
+            (ReadReason::First, Some(_)) => Self::OPERATOR,
+            (ReadReason::First, None) | (ReadReason::Baseline, _) => Self::FIRST_COPY,
+        }
+    }
+}
+
+/// The facts about the rows that a read would remove.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Evidence {
+    pub(super) rows: u64,
+    pub(super) table_rows: u64,
+    pub(super) has_extra_rows: bool,
+    pub(super) has_hidden_rows: bool,
+    pub(super) other_writer: Option<String>,
+}
+
+/// The reason why rows are kept. Its JSON is a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Cause {
+    /// This connector writes the table too.
+    OtherWriter(String),
+    HiddenRows,
+    ExtraRows,
+    ManyAfterGap,
+}
+
+/// Returns the reason why the rows must stay, or `None` if they may be removed.
+pub(super) fn cause_to_keep(grounds: Grounds, evidence: Evidence) -> Option<Cause> {
+    // No consent covers another pipeline's rows.
+    if let Some(connector) = evidence.other_writer {
+        return Some(Cause::OtherWriter(connector));
+    }
+    if grounds.consent == Consent::Operator {
+        return None;
+    }
+
+    let is_large = evidence.rows > SMALL_REMOVAL_ROWS.max(evidence.table_rows / 10);
+    if evidence.has_hidden_rows {
+        Some(Cause::HiddenRows)
+    } else if evidence.has_extra_rows {
+        Some(Cause::ExtraRows)
+    } else if grounds.follows_gap && is_large {
+        Some(Cause::ManyAfterGap)
+    } else {
+        None
+    }
+}
