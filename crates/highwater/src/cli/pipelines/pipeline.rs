@@ -105,7 +105,13 @@ pub(super) async fn repair(
     mut verified: Verified,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let (terminal, plans) = (Terminal(format), verified.repair_plans(api).await?);
+    let terminal = Terminal(format);
+    let plans = verified.repair_plans(api).await?;
+
+    // The operator must see the rows before agreeing to their removal.
+    if !plans.is_empty() {
+        terminal.print(&format!("{}\n", verified.text()))?;
+    }
     for (destination, plan) in &plans {
         let steps: Vec<_> =
             plan.tables.iter().map(|it| (safe(&it.table), safe(&it.sentence))).collect();
