@@ -60,6 +60,7 @@ if is_for test; then
 fi
 if is_for test servers; then
     want openssl openssl
+    PATH=$PATH:/usr/sbin want pgbouncer pgbouncer
     # A test of PostgreSQL's money type compiles a locale.
     [ -e /usr/share/i18n/locales/ja_JP ] || missing+=(locales)
 fi
@@ -133,6 +134,10 @@ install_packages() {
     local outcome=0
     quietly "${install[@]}" "$@" || outcome=$?
     [ ! -e "$hint" ] || as_root rm -f "$hint"
+    # The tests start their own PgBouncer, so the package's service is not needed.
+    if [[ " $* " == *" pgbouncer "* ]] && have systemctl; then
+        as_root systemctl disable --now pgbouncer >/dev/null 2>&1 || true
+    fi
     return $outcome
 }
 

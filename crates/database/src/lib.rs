@@ -31,3 +31,9 @@ pub use session::{Cause, Error, ReadOnlySession, WritableSession};
 pub use settings::ConnectionSettings;
 pub use text::{Fields, TextRows, texts};
 pub use url::{DatabaseUrl, unwrapped_url, url_scheme};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::postgres::pooler::Pooler;
+}

@@ -6,6 +6,7 @@ use highwater_connector::ConnectorError;
 
 use crate::mysql::{ClientError, Flavor};
 use crate::postgres::LoginError;
+use crate::postgres::pooler::Pooler;
 use crate::{Address, Engine, Fields, TextRows, mysql, postgres, texts};
 
 /// Timeout for table locks. It is short because a waiting statement also blocks those queued after
@@ -220,10 +221,20 @@ fn silent(timeout: Duration) -> Error {
 }
 
 async fn postgres(login: &postgres::Login) -> Result<Link, Error> {
-    let connected =
-        tokio::time::timeout(login.connect_timeout, postgres::Session::open(login)).await;
+    let open = async {
+        let session = postgres::Session::open(login).await?;
+        let mut set_path = postgres::set_search_path(&login.search_path);
+        if set_path.is_empty()
+            && let Some(pooler) = Pooler::find(&session).await.map_err(LoginError::Server)?
+        {
+            set_path = pooler.set_search_path;
+        }
+        Ok(Link::Postgres(session, set_path))
+    };
+
+    let connected = tokio::time::timeout(login.connect_timeout, open).await;
     match connected.map_err(|_| silent(login.connect_timeout))? {
-        Ok(session) => Ok(Link::Postgres(session, postgres::set_search_path(&login.search_path))),
+        Ok(link) => Ok(link),
         Err(LoginError::Transport(error)) => Err(Error::of_connector(error)),
         Err(LoginError::Server(error)) => Err(Error::of_postgres(&error)),
     }

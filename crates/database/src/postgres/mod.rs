@@ -8,6 +8,7 @@ mod login;
 pub(crate) mod options;
 mod parameters;
 pub(crate) mod password_file;
+pub(crate) mod pooler;
 mod required_auth;
 mod revocation;
 mod schemas;

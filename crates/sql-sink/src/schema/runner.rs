@@ -104,11 +104,7 @@ impl<'a> Runner<'a> {
     /// session holds the lock and `waits` is false.
     pub(super) async fn lock(&mut self, waits: bool) -> Result<bool> {
         let name = self.lock_name().await?;
-        let sql = match self.settings.engine() {
-            Engine::Postgres => format!("SELECT pg_try_advisory_lock({name})::int"),
-            Engine::MySql => format!("SELECT GET_LOCK({name}, 0)"),
-        };
-        while self.target.query(&sql).await?.concat() != ["1"] {
+        while !self.try_lock(&name).await? {
             if !waits {
                 return Ok(false);
             }
@@ -117,7 +113,23 @@ impl<'a> Runner<'a> {
         Ok(true)
     }
 
+    async fn try_lock(&mut self, name: &str) -> Result<bool> {
+        if self.target.is_pooled() {
+            return self.target.try_lease(name).await;
+        }
+
+        let sql = match self.settings.engine() {
+            Engine::Postgres => format!("SELECT pg_try_advisory_lock({name})::int"),
+            Engine::MySql => format!("SELECT GET_LOCK({name}, 0)"),
+        };
+        Ok(self.target.query(&sql).await?.concat() == ["1"])
+    }
+
     pub(super) async fn unlock(&mut self) -> Result<()> {
+        if self.target.is_pooled() {
+            return self.target.release_lease().await;
+        }
+
         let function = if self.settings.engine() == Engine::Postgres {
             "pg_advisory_unlock"
         } else {

@@ -9,10 +9,12 @@ mod cutover;
 mod direct;
 mod foreign_keys;
 mod grants;
+mod lease;
 mod mappings;
 mod mysql;
 mod mysql_catalog;
 mod other_writers;
+mod pooled;
 mod postgres;
 mod postgres_catalog;
 mod prefetch;
@@ -118,6 +120,14 @@ impl Target {
         match self.session {
             Session::Postgres(_) => Engine::Postgres,
             Session::MySql(_) => Engine::MySql,
+        }
+    }
+
+    /// Returns true if the connection leads through a PostgreSQL connection pooler.
+    pub(crate) const fn is_pooled(&self) -> bool {
+        match &self.session {
+            Session::Postgres(session) => session.is_pooled(),
+            Session::MySql(_) => false,
         }
     }
 
@@ -286,7 +296,12 @@ impl Target {
         };
         let ended = self.watchdog.watch(|| 0, Box::pin(work)).await;
         // Another user's session cannot be ended. The epoch still fences it.
-        ended.or_else(|error| if error.retry == Retry::Never { Ok(()) } else { Err(error) })
+        ended.or_else(|error| if error.retry == Retry::Never { Ok(()) } else { Err(error) })?;
+
+        if self.is_pooled() {
+            self.revoke_lease(owner).await?;
+        }
+        Ok(())
     }
 }
 

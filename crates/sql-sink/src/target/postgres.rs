@@ -1,21 +1,25 @@
 //! The sink's connection to a PostgreSQL target.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
-use futures_util::future::maybe_done;
-use highwater_connector::remedy::TASK_RETRIES;
+use futures_util::future::{join, maybe_done};
+use highwater_connector::remedy::{RESTART, TASK_RETRIES};
 use highwater_connector::text::row_data;
+use highwater_database::internal::Pooler;
 use highwater_database::postgres::{Login, LoginError, SchemaParameter, Session};
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::{ToSql, Type};
 
+use super::lease::SchemaLease;
+use super::pooled::{PooledTransactions, TransactionControl};
 use super::{Rows, foreign_key_error, login_refused, not_connected, statement_error};
 use crate::error::{Cause, Result, SinkError, bad_record, code, retry, stop};
 use crate::settings::Settings;
 use crate::sql::{CopyIn, Statement, literal};
+use crate::types::Engine;
 
 /// The number of uses in one call from which a statement is prepared.
 const MIN_USES: usize = 8;
@@ -24,20 +28,56 @@ const MIN_USES: usize = 8;
 /// After an error, the server logs each remaining one as failed.
 const PIPELINE: usize = 2_000;
 
-/// A query that returns a row while the session's triggers and foreign keys are active.
-const IS_ORIGIN: &str = "SELECT 1 WHERE current_setting('session_replication_role') <> 'replica'";
+/// A query that returns a row if triggers and foreign keys are active in a new session.
+const IS_ORIGIN: &str = "SELECT 1 FROM pg_catalog.pg_settings
+    WHERE name = 'session_replication_role' AND reset_val <> 'replica'";
 
-/// The statements that configure a new session. Lock waits time out after a minute, so that the
+/// The settings of the sink's statements. Lock waits time out after a minute, so that the
 /// connector's status can report a blocked write.
-const SESSION: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
-    SET extra_float_digits = 3; SET bytea_output = hex; SET standard_conforming_strings = on;
-    SET array_nulls = on; SET default_transaction_isolation = 'read committed'; SET jit = off;
-    SET statement_timeout = 0; SET lock_timeout = '60s'; SET idle_in_transaction_session_timeout = 0;
-    SET row_security = off;
-    SELECT set_config('lc_monetary', 'C', false) WHERE scale(1::money::numeric) = 2";
+const SETTINGS: [&str; 12] = [
+    "DateStyle = ISO",
+    "IntervalStyle = postgres",
+    "TimeZone = UTC",
+    "extra_float_digits = 3",
+    "bytea_output = hex",
+    "standard_conforming_strings = on",
+    "array_nulls = on",
+    "jit = off",
+    "statement_timeout = 0",
+    "lock_timeout = '60s'",
+    "idle_in_transaction_session_timeout = 0",
+    "row_security = off",
+];
 
 pub(super) struct Postgres {
     session: Session,
+    /// `None` if the server session is the sink's alone.
+    pooled: Option<PooledTransactions>,
+    pub(super) lease: Option<SchemaLease>,
+}
+
+/// Returns the statements that apply the sink's settings to a session, or to one transaction if
+/// `is_local` is true. Each ends with a semicolon.
+fn configuration(owner: &str, is_replica: bool, is_local: bool) -> String {
+    let (set, isolation) = if is_local {
+        ("SET LOCAL", "transaction_isolation")
+    } else {
+        ("SET", "default_transaction_isolation")
+    };
+
+    let mut settings = vec![format!("{isolation} = 'read committed'")];
+    settings.extend(SETTINGS.map(String::from));
+    settings.push(format!("application_name = {}", literal(owner)));
+    if is_replica {
+        // Supabase allows SET, but not set_config.
+        settings.push("session_replication_role = replica".to_owned());
+    }
+
+    let statements: Vec<_> = settings.iter().map(|setting| format!("{set} {setting}; ")).collect();
+    format!(
+        "{}SELECT set_config('lc_monetary', 'C', {is_local}) WHERE scale(1::money::numeric) = 2; ",
+        statements.concat()
+    )
 }
 
 impl Postgres {
@@ -60,14 +100,35 @@ impl Postgres {
                 other => other,
             },
         })?;
-        let mut session = Self { session };
-        session.query(&format!("{SESSION}; SET application_name = {}", literal(owner))).await?;
+
+        let pooler = Pooler::find(&session).await.map_err(|error| classified(&error))?;
+        let mut session = Self { session, pooled: None, lease: None };
         // Before version 15, only a superuser may set it, but it can be the default of any user.
-        // Supabase allows SET, but not set_config.
-        if !settings.checks_foreign_keys && !session.query(IS_ORIGIN).await?.is_empty() {
-            session.query("SET session_replication_role = replica").await?;
+        let is_replica =
+            !settings.checks_foreign_keys && !session.query(IS_ORIGIN).await?.is_empty();
+        let configuration = configuration(owner, is_replica, pooler.is_some());
+
+        match pooler {
+            Some(pooler) => session.use_pooler(configuration + &pooler.set_search_path).await?,
+            None => session.send(&configuration).await?,
         }
         Ok(session)
+    }
+
+    /// Makes every transaction start with `settings`, after checking that the pooler allows that.
+    async fn use_pooler(&mut self, settings: String) -> Result<()> {
+        if let Err(error) = self.session.rows("BEGIN").await {
+            return Err(rejected_transaction(&error));
+        }
+        let checked = self.send(&settings).await;
+        checked.and(self.send("ROLLBACK").await)?;
+
+        self.pooled = Some(PooledTransactions { settings, is_open: false });
+        Ok(())
+    }
+
+    pub(super) const fn is_pooled(&self) -> bool {
+        self.pooled.is_some()
     }
 
     /// Sets the session's `search_path` from `connection.url`. Returns true if all tables are to be
@@ -98,18 +159,121 @@ impl Postgres {
                 return Ok(false);
             }
         }
-        let path = literal(&schemas.search_path);
-        self.query(&format!("SELECT set_config('search_path', {path}, false)")).await?;
+
+        let path = Engine::Postgres.literal(&schemas.search_path);
+        let set_path = format!("SELECT set_config('search_path', {path}, {}); ", self.is_pooled());
+        match &mut self.pooled {
+            Some(pooled) => pooled.settings.push_str(&set_path),
+            None => self.send(&set_path).await?,
+        }
         Ok(wanted.is_some() && !is_default && schemas.parameter != SchemaParameter::CurrentSchema)
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Rows> {
-        self.session.rows(sql).await.map_err(|error| classified(&error))
+        self.renew_lease().await?;
+        let rows = async { self.session.rows(sql).await.map_err(|error| classified(&error)) };
+        self.with_settings(rows).await
     }
 
-    /// Runs statements in order. No plan outlives the call, so none is outdated when a table grows.
-    pub(super) async fn run(&mut self, mut statements: &[Statement<'_>]) -> Result<Vec<u64>> {
-        let (mut counts, texts) = (Vec::with_capacity(statements.len()), repeated(statements));
+    /// Sends a request as it is, and ignores its rows.
+    async fn send(&self, sql: &str) -> Result<()> {
+        self.session.client.batch_execute(sql).await.map_err(|error| classified(&error))
+    }
+
+    /// Returns the statements that follow a `BEGIN` behind a pooler.
+    fn transaction_start(&self) -> String {
+        let settings = self.pooled.as_ref().map_or("", |pooled| &pooled.settings);
+        match &self.lease {
+            Some(lease) => format!("{settings}{}; ", lease.guard),
+            None => settings.to_owned(),
+        }
+    }
+
+    /// Awaits `work`. Behind a pooler, it gets a transaction of its own unless one is open.
+    async fn with_settings<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        if self.pooled.as_ref().is_none_or(|pooled| pooled.is_open) {
+            return work.await;
+        }
+
+        // The settings need their own request, because they decide how the next one is parsed.
+        // The first polls send both in this order.
+        let begin = format!("BEGIN; {}", self.transaction_start());
+        let (begun, outcome) = join(self.send(&begin), work).await;
+        // After an error, this rolls back.
+        let committed = self.send("COMMIT").await;
+
+        let result = begun.and(outcome)?;
+        committed.map(|()| result)
+    }
+
+    /// Extends the lease if that is due, and fails if another connection has taken it over.
+    async fn renew_lease(&mut self) -> Result<()> {
+        let is_open = self.pooled.as_ref().is_some_and(|pooled| pooled.is_open);
+        let Some(lease) = self.lease.as_ref().filter(|lease| lease.is_due() && !is_open) else {
+            return Ok(());
+        };
+
+        let renewal = [Statement::from(lease.renewal.clone())];
+        if self.with_settings(self.run_together(&renewal)).await? != [1] {
+            let what = "another session has taken over the changes to the target's schema";
+            return Err(retry(code::CONNECTION, what));
+        }
+
+        if let Some(lease) = &mut self.lease {
+            lease.renewed = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Runs statements in order, and returns their row counts.
+    pub(super) async fn run(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
+        if !self.is_pooled() {
+            return self.run_together(statements).await;
+        }
+
+        self.renew_lease().await?;
+        let counts = Box::pin(self.run_pooled(statements)).await;
+        // The lease may have run out during a long statement.
+        let renewed = self.renew_lease().await;
+
+        counts.and_then(|counts| renewed.map(|()| counts))
+    }
+
+    async fn run_pooled(&mut self, statements: &[Statement<'_>]) -> Result<Vec<u64>> {
+        let is_plain = |statement: &Statement<'_>| TransactionControl::of(&statement.sql).is_none();
+        let groups: Vec<_> = statements.chunk_by(|a, b| is_plain(a) && is_plain(b)).collect();
+        let mut counts = Vec::with_capacity(statements.len());
+
+        for group in groups {
+            let Some(first) = group.first() else { continue };
+            let (sql, is_open) = match TransactionControl::of(&first.sql) {
+                Some(TransactionControl::Begin { head, rest }) => {
+                    (format!("{head}; {}{rest}", self.transaction_start()), true)
+                }
+                Some(TransactionControl::End) => (first.sql.clone(), false),
+                None => {
+                    counts.extend(self.with_settings(self.run_together(group)).await?);
+                    continue;
+                }
+            };
+
+            // A failed BEGIN leaves an aborted transaction, and a failed COMMIT leaves none.
+            if let Some(pooled) = &mut self.pooled {
+                pooled.is_open = is_open;
+            }
+            self.send(&sql).await?;
+            counts.push(0);
+        }
+
+        Ok(counts)
+    }
+
+    /// Sends statements without waiting for each. No plan outlives the call, so none is outdated when
+    /// a table grows.
+    async fn run_together(&self, mut statements: &[Statement<'_>]) -> Result<Vec<u64>> {
+        let mut counts = Vec::with_capacity(statements.len());
+        // In a shared server session, another client may have used a statement's name.
+        let texts = if self.is_pooled() { Vec::new() } else { repeated(statements) };
         // A failure to prepare aborts the transaction, so a leading SAVEPOINT must exist by then.
         if let [first, rest @ ..] = statements
             && first.arrays.is_empty()
@@ -161,7 +325,8 @@ impl Postgres {
             }
             rows.finish().await
         };
-        copied.await.map(drop).map_err(|error| classified(&error))
+        let copied = async { copied.await.map(drop).map_err(|error| classified(&error)) };
+        self.with_settings(copied).await
     }
 
     pub(super) async fn end_session(&mut self, owner: &str) -> Result<()> {
@@ -204,6 +369,19 @@ fn lacks_password(error: &tokio_postgres::Error) -> bool {
     std::error::Error::source(error).is_some_and(|cause| cause.to_string() == "password missing")
 }
 
+/// Converts the error of a pooler's first `BEGIN`. PgBouncer's statement mode has no code of its own.
+fn rejected_transaction(error: &tokio_postgres::Error) -> SinkError {
+    let classified = classified(error);
+    if !error.as_db_error().is_some_and(|answer| answer.message().contains("statement pooling")) {
+        return classified;
+    }
+
+    let what = format!("the target's pooler does not allow transactions: {}", classified.what);
+    let remedy =
+        format!("set the pooler's pool_mode to transaction or session, then run {RESTART}");
+    stop(code::LOGIN, what, remedy)
+}
+
 fn cause(state: &str) -> Cause {
     match state {
         "23505" | "23P01" => Cause::Unique,
@@ -242,7 +420,8 @@ fn classified(error: &tokio_postgres::Error) -> SinkError {
             plain,
             "change the column from GENERATED ALWAYS to GENERATED BY DEFAULT",
         ),
-        ("55P03", _) | (_, "40") => retry(code::INTERRUPTED, plain),
+        // 42P05: another client of a pooler has left a statement with the name that COPY wanted.
+        ("55P03" | "42P05", _) | (_, "40") => retry(code::INTERRUPTED, plain),
         ("53300", _) => {
             let remedy = format!(
                 "close unused connections (pg_stat_activity), or raise max_connections or the \

@@ -166,8 +166,10 @@ impl Applier {
             self.target.hold(fence).await?;
             self.target.drop_key(&binding).await?;
         }
-        // The triggers of one open transaction could wait for the rows of another.
-        let is_alone = binding.table.is_linked && self.settings.checks_foreign_keys;
+        // The triggers of one open transaction could wait for the rows of another. Behind a pooler,
+        // a session could wait for the server connection of another.
+        let is_alone =
+            binding.table.is_linked && self.settings.checks_foreign_keys || self.target.is_pooled();
         let mut helpers = Vec::new();
         while !is_alone && helpers.len() + 1 < offer.connections {
             let Ok(helper) = Target::connect(&self.settings).await else { break };
