@@ -243,6 +243,20 @@ impl ServerError {
     }
 }
 
+/// Returns the error for an address that leads to a pooler, as `evidence` shows.
+pub(crate) fn pooler(evidence: &str) -> ConnectorError {
+    ConnectorError::stop(
+        code::POOLER,
+        ErrorKind::Configuration,
+        format!(
+            "the address leads to a connection pooler, such as PgBouncer, which cannot carry \
+             replication: {evidence}"
+        ),
+        "connect directly to the database: put its own host and port into the URL, or into \
+         database.hostname and database.port",
+    )
+}
+
 impl From<ServerError> for ConnectorError {
     fn from(error: ServerError) -> Self {
         let is_of_pooler = error.is_of_pooler();
@@ -251,16 +265,7 @@ impl From<ServerError> for ConnectorError {
         let stop =
             |code, kind, remedy: &str| Self::stop(code, kind, what.as_str(), remedy.to_owned());
         match sqlstate.as_str() {
-            _ if is_of_pooler => Self::stop(
-                code::POOLER,
-                ErrorKind::Configuration,
-                format!(
-                    "the address leads to a connection pooler, such as PgBouncer, which cannot carry \
-                     replication: {what}"
-                ),
-                "connect directly to the database: put its own host and port into the URL, or into \
-                 database.hostname and database.port",
-            ),
+            _ if is_of_pooler => pooler(&what),
             sqlstate::INVALID_AUTHORIZATION | sqlstate::INVALID_PASSWORD => {
                 stop(code::LOGIN, ErrorKind::Source, LOGIN_REMEDY)
             }

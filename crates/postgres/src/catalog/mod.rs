@@ -23,7 +23,7 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, Statement};
 
 use crate::client::replication_connection::{PREPARE, SESSION_SETTINGS, silent, until_shutdown};
-use crate::error::{code, from_login, from_query, sqlstate, unreadable};
+use crate::error::{code, from_login, from_query, pooler, sqlstate, unreadable};
 
 /// A regular SQL connection to the database, as opposed to a replication connection.
 pub(crate) struct Catalog {
@@ -67,6 +67,13 @@ impl Catalog {
 
     async fn prepared(login: &Login) -> Result<Self, ConnectorError> {
         let mut catalog = Self::log_in(login).await?;
+        // A pooler that ignores startup options would pass every later setting on to other clients.
+        let sql =
+            "SELECT FROM pg_catalog.pg_settings WHERE name = 'bytea_output' AND source = 'client'";
+        if catalog.once("preparing the connection", sql).await?.is_empty() {
+            return Err(pooler("the server did not receive the connection's startup options"));
+        }
+
         catalog.statement("preparing the connection", PREPARE).await?;
         let sql = "SELECT current_setting('server_version_num')::int4,
                           current_setting('server_encoding') = 'SQL_ASCII'";

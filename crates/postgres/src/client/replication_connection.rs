@@ -42,10 +42,14 @@ pub(crate) const SESSION_SETTINGS: [(&str, &str); 13] = [
 /// `lc_monetary` is set to `C` only if the current locale prints `money` with two fraction digits,
 /// as `C` does. The server stores `money` as a count of the smallest currency unit, so a different
 /// number of fraction digits would change the amounts.
+///
+/// Nothing is set in a session that lacks the startup settings, because a pooler may share it.
 pub(crate) const PREPARE: &str = "
-    SELECT set_config(name, '0', false) FROM unnest('{idle_session_timeout,transaction_timeout}'::text[]) name
-    WHERE current_setting(name, true) IS NOT NULL
-    UNION ALL SELECT set_config('lc_monetary', 'C', false) WHERE scale(1::money::numeric) = 2";
+    SELECT set_config(name, value, false) FROM (
+        SELECT name, '0' AS value FROM unnest('{idle_session_timeout,transaction_timeout}'::text[]) name
+        WHERE current_setting(name, true) IS NOT NULL
+        UNION ALL SELECT 'lc_monetary', 'C' WHERE scale(1::money::numeric) = 2) wanted
+    WHERE EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'bytea_output' AND source = 'client')";
 
 /// The pause between two checks whether the server is shutting down.
 pub(crate) const SHUTDOWN_CHECK: Duration = Duration::from_secs(2);

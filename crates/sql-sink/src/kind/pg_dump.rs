@@ -8,6 +8,8 @@ use highwater_control::error::{CommandError, Exit, blocking};
 use highwater_control::remedy::RETRY;
 use highwater_control::text::printable;
 use highwater_database::Address;
+use highwater_database::internal::Pooler;
+use highwater_database::postgres::{Login, Session};
 use serde_json::Value;
 
 use crate::privileges::{ROLE_MAP, RoleMap};
@@ -27,8 +29,7 @@ const FLAGS: [&str; 10] = [
 
 /// The connection settings for running `pg_dump` on one database.
 pub(super) struct PgDump {
-    /// libpq's environment variables. An empty value removes the variable.
-    environment: Vec<(&'static str, String)>,
+    login: Option<Login>,
     roles: RoleMap,
 }
 
@@ -52,13 +53,36 @@ fn programs() -> Vec<PathBuf> {
         .collect()
 }
 
+/// Fails unless the login has a server session of its own. `pg_dump` empties its session's search
+/// path, which would reach the other clients of a pooler.
+async fn refuse_pooler(login: &Login) -> Result<(), CommandError> {
+    let search = async { Pooler::find(&Session::open(login).await.ok()?).await.ok() };
+    let found = tokio::time::timeout(login.connect_timeout, search).await;
+
+    match found.ok().flatten() {
+        Some(None) => Ok(()),
+        Some(Some(_)) => {
+            let what = "the source's address leads to a connection pooler, whose other clients \
+                would get pg_dump's settings";
+            Err(CommandError::unchanged(Exit::Refused, "PG_POOLER", what).remedy(format!(
+                "connect directly to the database: put its own host and port into the URL; then {RETRY}"
+            )))
+        }
+        None => {
+            let what = "--schema full needs another connection to the source, which failed";
+            Err(CommandError::unchanged(Exit::Refused, "REPLICATE_SCHEMA_FAILED", what)
+                .remedy(format!("check that the source accepts connections; then {RETRY}")))
+        }
+    }
+}
+
 impl PgDump {
     pub(super) fn of(source: &Endpoint) -> Self {
-        let environment = match source.address() {
-            Address::Postgres(login) => login.libpq_environment(),
-            Address::MySql(..) => Vec::new(),
+        let login = match source.address() {
+            Address::Postgres(login) => Some(Login::clone(login)),
+            Address::MySql(..) => None,
         };
-        Self { environment, roles: RoleMap::default() }
+        Self { login, roles: RoleMap::default() }
     }
 
     /// Makes the dump's policies name the roles of a sink's target. The sink rejects an invalid map.
@@ -69,7 +93,13 @@ impl PgDump {
 
     /// Returns the schema as SQL, without the `excluded` tables, whose names must be quoted.
     pub(super) async fn run(&self, excluded: Vec<String>) -> Result<String, CommandError> {
-        let environment = self.environment.clone();
+        // An empty value removes the variable.
+        let mut environment = Vec::new();
+        if let Some(login) = &self.login {
+            refuse_pooler(login).await?;
+            environment = login.libpq_environment();
+        }
+
         let outcome = blocking(move || {
             let mut cause = "it is not installed".to_owned();
             for program in programs() {
