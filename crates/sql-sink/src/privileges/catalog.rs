@@ -55,8 +55,8 @@ pub(super) struct Catalog {
     pub(super) settings: Vec<Setting>,
     /// The values at login of the settings that any user may change.
     pub(super) session: BTreeMap<String, String>,
-    /// The schema of Highwater's own tables, if the database has them.
-    pub(super) own_schema: String,
+    /// The OIDs of Highwater's own tables, as the text of an array.
+    pub(super) own_tables: String,
     pub(super) objects: Vec<Object>,
     pub(super) defaults: Vec<Defaults>,
 }
@@ -155,10 +155,12 @@ pub(super) async fn read(
     let objects = include_str!("objects.sql")
         .replace("{all_built_in}", &all_built_in.to_string())
         .replace("{large_objects}", &large_objects.to_string());
-    let own_schema = "SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-        WHERE c.oid = to_regclass('highwater_tables')";
+    let own_tables = "SELECT ARRAY(SELECT oid FROM pg_class
+        WHERE relname IN ('highwater_offsets', 'highwater_tables', 'highwater_snapshot_keys')
+          AND relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('highwater_tables'))
+        ORDER BY oid)";
     Ok(Catalog {
-        own_schema: database.value(own_schema).await?,
+        own_tables: database.value(own_tables).await?,
         objects: parsed(database, &objects).await?,
         defaults: parsed(database, DEFAULTS).await?,
         ..parsed(database, DATABASE).await?.pop().unwrap_or_default()

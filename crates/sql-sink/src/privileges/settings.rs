@@ -125,7 +125,7 @@ fn fix(roles: &Roles<'_>, scope: &Scope, key: Key<'_>, values: [Option<&str>; 2]
     }];
     let is_path = name == "search_path";
     if is_path && !scope.has_own_path && ["", &target.user].contains(&role) {
-        sql.push(relocation(&target.user, &target.own_schema));
+        sql.push(relocation(&target.user, &target.own_tables));
     }
     // Applications keep keys and tokens in settings of their own.
     let is_custom = name.contains('.');
@@ -173,21 +173,19 @@ fn literals(name: &str, value: &str) -> String {
 /// Returns the statement that moves Highwater's tables to the start of the user's new search path.
 ///
 /// The sink looks for them there. If it missed the cut-over's marker, a resumed sink would write to
-/// the live database. An earlier statement of the same run may have moved them already.
-fn relocation(user: &str, own_schema: &str) -> String {
-    let [user, own_schema] = [user, own_schema].map(|text| ENGINE.literal(text));
+/// the live database. An earlier statement of the same run may have moved them already, so they are
+/// found by OID.
+fn relocation(user: &str, own_tables: &str) -> String {
+    let [user, own_tables] = [user, own_tables].map(|text| ENGINE.literal(text));
     let body = format!(
-        "DECLARE own regclass; earlier text := current_setting('search_path'); \
-         home text := coalesce(nullif(current_setting('highwater.schema', true), ''), {own_schema}); BEGIN \
+        "DECLARE own regclass; earlier text := current_setting('search_path'); BEGIN \
          PERFORM set_config('search_path', replace(coalesce((SELECT substr(item, 13) \
          FROM pg_db_role_setting, unnest(setconfig) item WHERE item ~ '^search_path=' \
          AND (setrole = 0 OR pg_get_userbyid(setrole) = {user}) \
          AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
          ORDER BY setrole DESC, setdatabase DESC LIMIT 1), '\"$user\", public'), '\"$user\"', quote_ident({user})), true); \
-         FOR own IN SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = home \
-         AND relname IN ('highwater_offsets', 'highwater_tables', 'highwater_snapshot_keys') \
+         FOR own IN SELECT oid FROM pg_class WHERE oid = ANY ({own_tables}::oid[]) \
          LOOP EXECUTE format('ALTER TABLE %s SET SCHEMA %I', own, current_schema()); END LOOP; \
-         PERFORM set_config('highwater.schema', current_schema(), false); \
          PERFORM set_config('search_path', earlier, true); END"
     );
     format!("DO {};", ENGINE.literal(&body))

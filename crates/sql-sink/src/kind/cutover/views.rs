@@ -24,9 +24,10 @@ const POPULATED: &str = "WITH RECURSIVE reads AS (
 const ALL: &str = "SELECT format('%I.%I', schemaname, matviewname) FROM pg_matviews";
 
 /// Replaces the settings of Highwater's session with those that an application gets.
-const SETTINGS: &str =
-    "RESET TimeZone; RESET DateStyle; RESET IntervalStyle; RESET extra_float_digits;
-    RESET bytea_output; RESET lc_monetary; RESET row_security";
+const SETTINGS: &str = "SET LOCAL TimeZone TO DEFAULT; SET LOCAL DateStyle TO DEFAULT;
+    SET LOCAL IntervalStyle TO DEFAULT; SET LOCAL extra_float_digits TO DEFAULT;
+    SET LOCAL bytea_output TO DEFAULT; SET LOCAL lc_monetary TO DEFAULT;
+    SET LOCAL row_security TO DEFAULT";
 
 struct View {
     name: String,
