@@ -1,6 +1,7 @@
 //! Builds the SQL that replays a foreign key action, such as `ON DELETE CASCADE`, on a child table
 //! in the target.
 
+use super::key_list::{KeyColumn, KeyList};
 use super::spelling::{Spelling, may_equal};
 use super::whole_row::Values;
 use super::{Column, Table, join, literal, typed_literal};
@@ -200,17 +201,17 @@ impl ChildRows<'_> {
 
     /// Returns the SQL condition that a child row's foreign key columns equal one of `parents`.
     fn refer_to(&self, parents: &[KeyValues]) -> String {
-        let value = |column: &Column, text: &str| typed_literal(self.engine, column, text);
-        if let [column] = self.columns[..] {
-            let list = join(parents.iter().flatten(), ", ", |text| value(column, text));
-            return format!("({} IN ({list}))", self.quoted(column));
-        }
-        let rows = join(parents, " OR ", |values| {
-            join(self.columns.iter().zip(values), " AND ", |(column, text)| {
-                format!("{} = {}", self.quoted(column), value(column, text))
-            })
-        });
-        format!("({rows})")
+        let engine = self.engine;
+        let column = |column: &&Column| KeyColumn::new(engine, self.quoted(column), Some(*column));
+        let literals = |values: &KeyValues| {
+            let pairs = self.columns.iter().zip(values);
+            pairs.map(|(column, text)| typed_literal(engine, column, text)).collect()
+        };
+
+        // The sink creates no index on the columns of a foreign key.
+        let columns = self.columns.iter().map(column).collect();
+        let list = KeyList { engine, columns, is_indexed: false };
+        list.condition(&parents.iter().map(literals).collect::<Vec<_>>())
     }
 
     fn live(&self, condition: &str) -> String {

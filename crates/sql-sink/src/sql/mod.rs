@@ -11,6 +11,7 @@
 mod batch;
 mod cascade;
 mod copy;
+mod key_list;
 mod keyless;
 mod mysql;
 mod mysql_json;
@@ -27,6 +28,7 @@ pub(crate) mod whole_row;
 pub(crate) use batch::{Step, Verb, steps};
 pub(crate) use cascade::{ChildRows, KeyValues, ParentRows};
 pub(crate) use copy::CopyIn;
+pub(crate) use key_list::MAX_KEYS;
 pub(crate) use keyless::{merge_runs, net_steps};
 pub(crate) use mysql_keyless::BulkChange;
 pub(crate) use net::{Coupling, Reordering, UniqueValues, net_changes};

@@ -1,6 +1,7 @@
 //! Builds the MySQL statements for a group of row changes, with values as literals. One insert or
 //! delete statement covers many rows.
 
+use super::key_list::{KeyColumn, KeyList};
 use super::mysql_keyless::change_one;
 use super::{Column, Count, SNAPSHOT_KEYS, SnapshotKeys, Statement, Step, Verb, join, literal};
 use crate::record::Row;
@@ -57,22 +58,51 @@ pub(super) fn assignments(step: &Step<'_>, row: &Row) -> String {
     })
 }
 
-/// Builds multi-row statements of the form `head item separator item ... tail`, with one `item` for
-/// each new row. Starts another statement when [`STATEMENT_BYTES`] is reached.
+/// Builds multi-row statements of the form `head item,item ... tail`, with one `item` for each new
+/// row. Starts another statement when [`STATEMENT_BYTES`] is reached.
 fn listing<'a>(
     step: &Step<'_>,
-    [head, separator, tail]: [&str; 3],
+    [head, tail]: [&str; 2],
     item: impl Fn(&Row) -> String,
 ) -> Vec<Statement<'a>> {
     let mut texts: Vec<String> = Vec::new();
     for (_, row) in &step.rows {
         let item = item(row);
         match texts.last_mut().filter(|text| text.len() + item.len() < STATEMENT_BYTES) {
-            Some(text) => text.extend([separator, &item]),
+            Some(text) => text.extend([",", &item]),
             None => texts.push([head, &item].concat()),
         }
     }
     texts.into_iter().map(|text| Statement::from(text + tail)).collect()
+}
+
+/// Builds statements of the form `head condition tail`, whose conditions together select the rows
+/// with the new rows' keys.
+fn by_key<'a>(step: &Step<'_>, alias: &str, [head, tail]: [&str; 2]) -> Vec<Statement<'a>> {
+    let binding = step.binding;
+    let column = |at: &usize| {
+        let name = format!("{alias}{}", binding.quoted(*at));
+        KeyColumn::new(Engine::MySql, name, binding.column(*at))
+    };
+    let columns = binding.shape.key.iter().map(column).collect();
+    let list = KeyList { engine: Engine::MySql, columns, is_indexed: binding.has_unique_key };
+
+    let mut groups = Vec::<Vec<Vec<String>>>::new();
+    let mut bytes = 0;
+    for (_, row) in &step.rows {
+        let key: Vec<_> = binding.shape.key.iter().map(|at| compared(step, row, *at)).collect();
+        let size: usize = key.iter().map(String::len).sum();
+        bytes += size;
+        match groups.last_mut() {
+            Some(keys) if keys.len() < list.capacity() && bytes < STATEMENT_BYTES => keys.push(key),
+            _ => {
+                groups.push(vec![key]);
+                bytes = size;
+            }
+        }
+    }
+
+    groups.iter().map(|keys| format!("{head}{}{tail}", list.condition(keys)).into()).collect()
 }
 
 pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Vec<Statement<'a>> {
@@ -80,10 +110,8 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     let insert = |tail: &str| {
         let head = format!("INSERT INTO {table} ({}) VALUES ", names(step));
         let columns = step.inserted();
-        listing(step, [&head, ",", tail], |row| format!("({})", values(step, row, &columns)))
+        listing(step, [&head, tail], |row| format!("({})", values(step, row, &columns)))
     };
-    let by_key =
-        |head: &str, alias| listing(step, [head, " OR ", ""], |row| has_key(step, alias, row));
     let list = step.binding.list.as_ref().and_then(|list| {
         let values =
             list.indexes(step)?.into_iter().map(|at| format!("t.{}", step.binding.quoted(at)));
@@ -100,14 +128,13 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
             let unlisted = list.filter(|(_, values)| values.len() == step.binding.shape.key.len());
             let unlisted = unlisted.into_iter().flat_map(|(list, values)| {
                 let joined = list.joined(Engine::MySql, &values);
-                by_key(
-                    &format!(
-                        "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {joined} WHERE "
-                    ),
-                    "t.",
-                )
+                let head = format!(
+                    "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {joined} WHERE "
+                );
+                by_key(step, "t.", [&head, ""])
             });
-            return unlisted.chain(by_key(&format!("DELETE FROM {table} WHERE "), "")).collect();
+            let head = format!("DELETE FROM {table} WHERE ");
+            return unlisted.chain(by_key(step, "", [&head, ""])).collect();
         }
         Verb::UpdateOne | Verb::DeleteOne => {
             return step.rows.iter().map(|rows| change_one(step, *rows)).collect();
@@ -116,14 +143,14 @@ pub(super) fn statements<'a>(step: &Step<'a>, keys: Option<&SnapshotKeys>) -> Ve
     if let Some((list, values)) = list {
         let [head, tail] = list.addition(Engine::MySql, &values);
         let head = format!("{head}{table} t WHERE ");
-        statements.extend(listing(step, [&head, " OR ", &tail], |row| has_key(step, "t.", row)));
+        statements.extend(by_key(step, "t.", [&head, &tail]));
     }
     if let Some(keys) = keys.filter(|_| !step.binding.shape.key.is_empty()) {
         let head = format!(
             "DELETE k FROM {table} t STRAIGHT_JOIN {SNAPSHOT_KEYS} k ON {} WHERE ",
             keys.joined()
         );
-        statements.extend(by_key(&head, "t."));
+        statements.extend(by_key(step, "t.", [&head, ""]));
     }
     statements
 }

@@ -7,9 +7,12 @@ use super::{Column, Count, Statement, Step, Verb, join, literal};
 use crate::record::Row;
 use crate::types::SqlType;
 
-/// The maximum number of distinct rows that one table scan searches for. The limit exists because
-/// MySQL compares each scanned row with all of them.
+/// The maximum number of distinct rows that one table scan searches for.
 const ROWS_PER_SCAN: usize = 1_000;
+
+/// The number of rows in a block of a search. A scanned row is compared only with the rows of the
+/// blocks that list its values, so the square root of [`ROWS_PER_SCAN`] is the cheapest size.
+const ROWS_PER_BLOCK: usize = 32;
 
 /// Returns true if comparing a column with this value can use an index, and cannot fail because
 /// the column's character set lacks a character.
@@ -166,9 +169,13 @@ impl<'s, 'a> BulkChange<'s, 'a> {
     /// It uses `CASE` because the optimizer does not analyze that. Analyzing so many conditions
     /// would be slow.
     fn index_among(&self, rows: &[&Row]) -> String {
-        let case =
-            |(at, row): (usize, &&Row)| format!(" WHEN {} THEN {at}", equals(self.step, row));
-        format!("CASE{} END", join(rows.iter().enumerate(), "", case))
+        let block = |(number, rows): (usize, &[&Row])| {
+            let cases = join((number * ROWS_PER_BLOCK..).zip(rows), "", |(at, row)| {
+                format!(" WHEN {} THEN {at}", equals(self.step, row))
+            });
+            format!("IF({}, CASE{cases} END, NULL)", candidates(self.step, rows))
+        };
+        format!("COALESCE({})", join(rows.chunks(ROWS_PER_BLOCK).enumerate(), ", ", block))
     }
 
     /// Returns the statements that apply this group of changes. `census` is the result of the

@@ -138,28 +138,36 @@ fn listing<'a>(step: &Step<'a>) -> Option<Statement<'a>> {
 
 fn update<'a>(step: &Step<'a>, moves: bool, inserts: bool) -> Vec<Statement<'a>> {
     let (table, key) = (&step.binding.rows, &step.binding.shape.key);
-    let (mut statements, mut condition) = (Vec::new(), has_key(step, 't', 'n'));
+    let is_new = has_key(step, 't', 'n');
+    let mut statements = Vec::new();
+    let mut conditions = vec![is_new.clone()];
     if moves {
         // After a replay or a soft delete, another row can have the new key.
         let (source, is_old) = (Source { step, old: key, new: key }, has_key(step, 't', 'o'));
         let (rows, moved) = (source.relation(), has_key(step, 'm', 'o'));
         let sql = format!(
-            "DELETE FROM {table} t USING {table} m, {rows} WHERE {condition} AND {moved} AND NOT {is_old}"
+            "DELETE FROM {table} t USING {table} m, {rows} WHERE {is_new} AND {moved} AND NOT {is_old}"
         );
         statements.push(source.statement(sql, Count::Displaced));
-        condition = format!("{condition} OR {is_old}");
+        // Only a nested loop can join on OR. It is quadratic if the statistics call the table small.
+        conditions = if step.rows.len() == 1 {
+            vec![format!("{is_new} OR {is_old}")]
+        } else {
+            vec![format!("{is_new} AND {is_old} IS NOT TRUE"), is_old]
+        };
     }
     statements.extend(renumbering(step, moves));
     let set = assignments(step, |at| value(step, 'n', at));
     if !set.is_empty() {
         let source = Source { step, old: if moves { key } else { &[] }, new: &step.columns };
-        let sql =
-            format!("UPDATE {table} t SET {set} FROM {} WHERE {condition}", source.relation());
-        statements.push(source.statement(sql, Count::Ignored));
+        for condition in conditions {
+            let sql =
+                format!("UPDATE {table} t SET {set} FROM {} WHERE {condition}", source.relation());
+            statements.push(source.statement(sql, Count::Ignored));
+        }
     }
     if inserts {
-        let absent =
-            format!(" WHERE NOT EXISTS (SELECT FROM {table} t WHERE {})", has_key(step, 't', 'n'));
+        let absent = format!(" WHERE NOT EXISTS (SELECT FROM {table} t WHERE {is_new})");
         statements.push(insert(
             step,
             &absent,
