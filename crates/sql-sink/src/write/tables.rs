@@ -284,7 +284,7 @@ impl Applier {
     }
 
     /// Records in the target that the sink writes a table.
-    async fn register(&mut self, shape: &Shape) -> Result<()> {
+    pub(super) async fn register(&mut self, shape: &Shape) -> Result<()> {
         let (target, name) = (&mut self.target, &shape.table);
         let provenance = shape.provenance.as_ref().filter(|_| self.settings.checks_source);
         match (&shape.source, provenance) {
