@@ -6,8 +6,8 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::Target;
 use super::checkpoint::TABLES;
+use super::{CopyName, Target};
 use crate::error::{Result, code, stop};
 use crate::evolve::Mapping;
 use crate::record::TableName;
@@ -158,6 +158,12 @@ impl Target {
             .await?;
         self.execute(move_created(&self.connector, table, None)).await?;
         self.move_state(table, None, None).await
+    }
+
+    /// Returns true if a connector has recorded a target table as the copy of another source table.
+    pub(crate) async fn is_other_copy(&mut self, name: &CopyName) -> Result<bool> {
+        let rows = self.named_rows(&literal(&name.table.to_string())).await?;
+        Ok(rows.iter().any(|row| row.last() != name.source.as_ref()))
     }
 
     /// Finds a PostgreSQL table by its OID (`marker`), and returns its current name.

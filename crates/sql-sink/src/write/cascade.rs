@@ -13,15 +13,13 @@ use highwater_connector::{CascadeColumn, KeyAction, Retry};
 use super::Entry;
 use super::apply::Applier;
 use super::near_matches::Search;
+use super::tables::check_names;
 use crate::error::Result;
 use crate::evolve::Mapping;
-use crate::record::{Cascades, Cell, ForeignKey, ParentChange, Row};
+use crate::record::{Action, Cascades, Cell, DELETED, ForeignKey, ParentChange, Row, Shape};
 use crate::settings::{InsertMode, KeyMode, Settings, WriteMode};
-use crate::sql::{Binding, ChildRows, Column, KeyValues, ParentRows, Table};
+use crate::sql::{Binding, ChildRows, Column, KeyValues, MAX_KEYS, ParentRows, Table};
 use crate::target::{CopyEvent, CopyName, Violation};
-
-/// The maximum number of parent rows that one SQL statement lists.
-const PARENTS_PER_STATEMENT: usize = 500;
 
 /// The maximum number of child row keys that are kept in memory while following multi-level foreign
 /// key cascades for one group of changes.
@@ -62,9 +60,11 @@ impl Effect {
 /// The target table of a foreign key's child table.
 struct Child {
     table: Arc<Table>,
-    /// The child table's stored column mapping. `None` if the sink last wrote the table before the
-    /// source supplied table ids.
+    /// The child table's stored column mapping. `None` if the sink has written no record of the
+    /// table since the source supplied table ids.
     mapping: Option<Mapping>,
+    /// Whether the table may also have rows of another source table, which no action may change.
+    is_shared: bool,
     name: CopyName,
 }
 
@@ -91,10 +91,13 @@ impl Child {
     }
 
     /// Returns the builder of SQL statements for the child rows of the foreign key `key`. Returns
-    /// `None` if the foreign key's columns cannot be found in the target table.
+    /// `None` if the target table lacks a column that the statements need.
     fn rows(&self, settings: &Settings, key: &ForeignKey) -> Option<ChildRows<'_>> {
         let columns = self.columns(settings, &key.source.columns)?;
         let is_soft = settings.write_mode == WriteMode::SoftDelete;
+        if is_soft {
+            self.table.column(settings.engine(), DELETED)?;
+        }
         Some(ChildRows { engine: settings.engine(), table: &self.table, columns, is_soft })
     }
 }
@@ -245,8 +248,7 @@ impl Applier {
             }
             let key = &cascades.keys[effect.key];
             let child = self.child(key, true).await?;
-            let is_own = |child: &&Child| child.mapping.as_ref().is_none_or(|own| !own.is_shared);
-            let found = child.as_ref().filter(is_own);
+            let found = child.as_ref().filter(|child| !child.is_shared);
             let Some((child, rows)) =
                 found.and_then(|child| Some((child, child.rows(&settings, key)?)))
             else {
@@ -261,7 +263,7 @@ impl Applier {
                 Some(other) if !rows.text_columns().is_empty() => self.child(other, true).await?,
                 _ => None,
             };
-            for parents in effect.parents.chunks(PARENTS_PER_STATEMENT) {
+            for parents in effect.parents.chunks(MAX_KEYS) {
                 let sql = match &effect.values {
                     Some(values) => rows.set(parents, values),
                     None => rows.delete(parents),
@@ -297,20 +299,57 @@ impl Applier {
         Ok(plan)
     }
 
-    /// Finds the target table for a foreign key's child table. Returns `None` if the sink has never
-    /// written to that table.
+    /// Finds the target table for a foreign key's child table. Returns `None` if the target has no
+    /// copy of that table.
     async fn child(&mut self, key: &ForeignKey, is_trail: bool) -> Result<Option<Child>> {
         let mapping = self.mappings.get(&key.mapping_id).cloned();
         let mut name = key.child.copy_name();
         match &mapping {
             Some(mapping) if mapping.is_dropped => return Ok(None),
             Some(mapping) => name.table.clone_from(&mapping.table),
+            None if is_trail => return self.unmapped_child(&key.child).await,
             // On per-table topics, the child table's topic and therefore its name are unknown.
-            None if is_trail && self.target.remembers(&name.table).await? => {}
             None => return Ok(None),
         }
+
+        let is_shared = mapping.as_ref().is_some_and(|own| own.is_shared);
         let table = self.cached_table(&name.table).await?;
-        Ok(table.map(|table| Child { table, mapping, name }))
+        Ok(table.map(|table| Child { table, mapping, is_shared, name }))
+    }
+
+    /// Finds the copy of a child table by its name, as the table's first record would.
+    ///
+    /// A copy has rows without such a record if it was prepared for `snapshot.mode=no_data`, or is
+    /// the old database of a move. A description lists only the children that the source captures
+    /// and the sink selects, so no other table is found (rule R11).
+    async fn unmapped_child(&mut self, shape: &Shape) -> Result<Option<Child>> {
+        let name = shape.copy_name();
+        if check_names(self.settings.engine(), shape).is_err() {
+            return Ok(None);
+        }
+        let Some(table) = self.cached_table(&name.table).await? else { return Ok(None) };
+
+        let is_other = |other: &Mapping| {
+            other.table == name.table && !other.is_dropped && other.origin != shape.source
+        };
+        let mut is_shared = self.mappings.values().any(is_other);
+
+        if !self.target.remembers(&name.table).await? {
+            // An empty table misses no action, and may be waiting for its first snapshot.
+            let any_row = format!("SELECT 1 FROM {} LIMIT 1", table.rows(self.settings.engine()));
+            if self.target.query(&any_row).await?.is_empty()
+                || !self.may_write(shape, &Action::Alter).await?
+            {
+                return Ok(None);
+            }
+
+            is_shared = is_shared || self.target.is_other_copy(&name).await?;
+            if !is_shared {
+                self.register(shape).await?;
+            }
+        }
+
+        Ok(Some(Child { table, mapping: None, is_shared, name }))
     }
 
     /// Marks child tables as differing from the source, because the actions of the `failed` foreign
