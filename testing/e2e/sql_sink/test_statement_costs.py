@@ -71,9 +71,10 @@ class MySql(sink_test.SinkTest):
 
 class Postgres(sink_test.SinkTest):
     def test_key_changes_in_a_table_that_its_statistics_call_empty(self):
-        self.source(TABLES)
-        self.target("""CREATE TABLE pair (a int, b varchar(20), n int, PRIMARY KEY (b, a))
-            WITH (autovacuum_enabled = off); INSERT INTO pair VALUES (0, '', 0); DELETE FROM pair; ANALYZE pair""")
+        # Only changes of integer keys share a statement.
+        pair = "CREATE TABLE pair (a int, b int, PRIMARY KEY (a, b)) WITH (autovacuum_enabled = off)"
+        self.source(f"{pair}; INSERT INTO pair SELECT i, i FROM generate_series(1, {ROWS}) i")
+        self.target(f"{pair}; INSERT INTO pair VALUES (0, 0); DELETE FROM pair; ANALYZE pair")
         for setting in "session_preload_libraries = auto_explain", "auto_explain.log_min_duration = 0":
             self.administer(f"ALTER DATABASE {self.copy} SET {setting}")
         self.administer(f"ALTER DATABASE {self.copy} SET auto_explain.log_analyze = on")

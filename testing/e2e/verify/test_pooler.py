@@ -21,9 +21,9 @@ DEFAULTS = [
     "standard_conforming_strings = off",
     "default_transaction_isolation = serializable",
 ]
-# Everything that can outlast a transaction. PgBouncer itself sets each client's name.
+# Everything that can outlast a transaction. PgBouncer sets the name, and each transaction its isolation.
 SESSION_STATE = """SELECT name, setting FROM pg_settings WHERE source = 'session' AND setting <> reset_val
-        AND name <> 'application_name';
+        AND name NOT IN ('application_name', 'transaction_isolation');
     SELECT current_setting('highwater.schema', true) WHERE current_setting('highwater.schema', true) <> '';
     SELECT locktype FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
     SELECT name FROM pg_prepared_statements; SELECT name FROM pg_cursors;
@@ -92,6 +92,7 @@ class Pooler(ReplicateTest):
 
     def test_a_cutover_that_changes_the_search_path_of_an_old_session(self) -> None:
         source, target = self.shop()
+        target.run(f"ALTER DATABASE {target.name} RESET ALL")
         source.run(f"CREATE SCHEMA app; ALTER DATABASE {source.name} SET search_path = app, public")
         self.replicate(source, target, FULL)
         self.shell(f"highwater cutover {source.url()} {target.url()}")
