@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import socket
 import tempfile
 from pathlib import Path
@@ -51,6 +52,12 @@ class PgBouncer:
     def url(self, database: str) -> str:
         """Returns the URL of a database through the pooler."""
         return f"postgres://{USER}@127.0.0.1:{self.port}/{database}"
+
+    def set_mode(self, mode: str) -> None:
+        """Changes the pool mode of the running pooler."""
+        with (self.folder / "ini").open("a") as settings:
+            settings.write(f"pool_mode = {mode}\n")
+        self.child.send_signal(signal.SIGHUP)
 
     def stop(self) -> None:
         """Stops the pooler and removes its files."""

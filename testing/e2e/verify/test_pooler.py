@@ -86,9 +86,11 @@ class Pooler(ReplicateTest):
     def test_statement_mode_is_refused_until_the_mode_is_changed(self) -> None:
         source, target = self.shop("statement")
         printed = self.replicate(source, target, FULL, 1)
-        self.assertIn("pool_mode", printed)
+        self.assertIn("pooler does not allow transactions", printed)
         self.assertEqual(target.run(SESSION_STATE), "")
-        self.copy_and_change(source, self.pooled(target))
+
+        target.pooler.set_mode("transaction")
+        self.copy_and_change(source, target)
 
     def test_a_cutover_that_changes_the_search_path_of_an_old_session(self) -> None:
         source, target = self.shop()

@@ -99,34 +99,34 @@ fn listed(column: &KeyColumn, at: usize, keys: &[Vec<String>]) -> String {
 mod tests {
     use super::*;
 
+    const ALTERNATIVES: &str = "a = 1 AND b = 2 OR a = 3 AND b = 4";
+
+    fn plan(engine: Engine, listable: &[bool], is_indexed: bool) -> (String, usize) {
+        let mut columns = Vec::new();
+        for (name, is_listable) in ["a", "b"].into_iter().zip(listable) {
+            columns.push(KeyColumn { name: name.to_owned(), is_listable: *is_listable });
+        }
+
+        let list = KeyList { engine, columns, is_indexed };
+        let keys = [["1", "2"], ["3", "4"]].map(|key| key.map(String::from).to_vec());
+        (list.condition(&keys), list.capacity())
+    }
+
     #[test]
     fn a_long_key_list_is_never_searched_from_its_start() {
-        let alternatives = "a = 1 AND b = 2 OR a = 3 AND b = 4";
-        let guarded = format!("(IF(a IN (1, 3), 1, 0) AND ({alternatives}))");
+        let single = "(a IN (1, 3))".to_owned();
+        assert_eq!(plan(Engine::MySql, &[true], true), (single, MAX_KEYS));
 
-        for (engine, listable, is_indexed, capacity, expected) in [
-            (Engine::MySql, &[true][..], true, MAX_KEYS, "(a IN (1, 3))"),
-            (Engine::MySql, &[false], true, MAX_ALTERNATIVES, "(a = 1 OR a = 3)"),
-            (Engine::MySql, &[true, true], true, MAX_ALTERNATIVES, &format!("({alternatives})")),
-            (Engine::MySql, &[true, false], false, MAX_KEYS, &guarded),
-            (
-                Engine::Postgres,
-                &[true, true],
-                false,
-                MAX_KEYS,
-                "((a, b) IN (VALUES (1, 2), (3, 4)))",
-            ),
-        ] {
-            let column = |(name, is_listable): (&str, &bool)| KeyColumn {
-                name: name.to_owned(),
-                is_listable: *is_listable,
-            };
-            let columns = ["a", "b"].into_iter().zip(listable).map(column).collect();
-            let list = KeyList { engine, columns, is_indexed };
-            let keys = [["1", "2"], ["3", "4"]].map(|key| key.map(String::from).to_vec());
+        let unlistable = "(a = 1 OR a = 3)".to_owned();
+        assert_eq!(plan(Engine::MySql, &[false], true), (unlistable, MAX_ALTERNATIVES));
 
-            assert_eq!(list.condition(&keys), expected);
-            assert_eq!(list.capacity(), capacity, "{expected}");
-        }
+        let indexed = format!("({ALTERNATIVES})");
+        assert_eq!(plan(Engine::MySql, &[true, true], true), (indexed, MAX_ALTERNATIVES));
+
+        let scanned = format!("(IF(a IN (1, 3), 1, 0) AND ({ALTERNATIVES}))");
+        assert_eq!(plan(Engine::MySql, &[true, false], false), (scanned, MAX_KEYS));
+
+        let joined = "((a, b) IN (VALUES (1, 2), (3, 4)))".to_owned();
+        assert_eq!(plan(Engine::Postgres, &[true, true], false), (joined, MAX_KEYS));
     }
 }
