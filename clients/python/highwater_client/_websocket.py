@@ -12,6 +12,7 @@ from websockets import CloseCode, ConnectionClosed, InvalidStatus, InvalidURI, R
 from websockets.asyncio import client as async_client
 from websockets.sync.client import ClientConnection, connect
 
+from ._forks import OwnSocket, keep_inherited
 from .errors import Error, Refused, lost, too_large
 from .exact_json import loads
 from .options import Options, Tls
@@ -27,7 +28,12 @@ def connected(options: Options, begin: str) -> Iterator[Iterator[bytes]]:
     with ExitStack() as stack:
         with _classified():
             socket = stack.enter_context(connect(_url(options, begin), **_settings(options)))
-        yield _messages(socket, options.silence)
+        own = OwnSocket(socket.socket.fileno)
+        try:
+            yield _messages(socket, options.silence)
+        finally:
+            if not own.process.is_current:
+                keep_inherited(stack.pop_all())
 
 
 def _messages(socket: ClientConnection, silence: float) -> Iterator[bytes]:
@@ -57,10 +63,19 @@ async def connected_async(options: Options, begin: str) -> AsyncIterator[Callabl
     with _classified():
         url = _url(options, begin)
         socket = await async_client.connect(url, create_connection=_AsyncConnection, **_settings(options))
+    own = OwnSocket(_descriptor(socket))
     try:
         yield lambda: _receive(socket, options.silence)
     finally:
-        await socket.close()
+        if own.process.is_current:
+            await socket.close()
+        else:
+            keep_inherited(socket)
+
+
+def _descriptor(socket: async_client.ClientConnection) -> Callable[[], int]:
+    raw = socket.transport.get_extra_info("socket")  # None if a TLS connection has already ended
+    return lambda: raw.fileno() if raw else -1
 
 
 async def _receive(socket: async_client.ClientConnection, silence: float) -> bytes:

@@ -1,13 +1,14 @@
 """The consumer for asyncio."""
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from inspect import iscoroutinefunction
 from typing import cast
 
 from ._assembler import Assembler
+from ._forks import Claim, PerProcess
 from ._progress import NOW, Progress
 from ._websocket import connected_async
 from .batch import Batch
@@ -25,6 +26,7 @@ class AsyncConsumer:
         self._options = options
         self._store = cast(AsyncStore, store) if iscoroutinefunction(store.load) else _ThreadedStore(cast(Store, store))
         self._scope = Scope(options.stream, options.consumer)
+        self._claim = Claim(self._scope, self.status)
         self._progress: Progress | None = None
 
     async def __aiter__(self) -> AsyncGenerator[Batch, None]:
@@ -32,22 +34,26 @@ class AsyncConsumer:
 
         Cancellation closes the connection and loses nothing: the next iteration starts at the checkpoint.
         """
-        if self._progress is None:
-            await self._store.enrol(self._scope)
-            self._progress = Progress(self._options, self.status, await self._store.load(self._scope))
-        while True:
-            try:
-                async with aclosing(self._follow(self._progress)) as batches:
-                    async for batch in batches:
-                        yield batch
-            except Error as error:
-                await asyncio.sleep(self._progress.retry_delay(error))
+        with self._claim.held() as require_holder:
+            if self._progress is None:
+                await self._store.enrol(self._scope)
+                self._progress = Progress(self._options, self.status, await self._store.load(self._scope))
+            while True:
+                try:
+                    async with aclosing(self._follow(self._progress, require_holder)) as batches:
+                        async for batch in batches:
+                            yield batch
+                except Error as error:
+                    await asyncio.sleep(self._progress.retry_delay(error))
 
     async def commit(self, batch: Batch) -> None:
         """Saves the checkpoint of a batch. Call it after the batch's effect is durable."""
+        self._claim.require_free()
         await self._store.save(batch.checkpoint)
 
-    async def _follow(self, progress: Progress) -> AsyncGenerator[Batch, None]:
+    async def _follow(self, progress: Progress, require_holder: Callable[[], None]) -> AsyncGenerator[Batch, None]:
+        # A child that keeps running its parent's event loop can resume after any await.
+        require_holder()
         progress.confirm(await self._store.load(self._scope))
         begin = progress.begin()
         async with connected_async(self._options, begin) as receive:
@@ -58,7 +64,9 @@ class AsyncConsumer:
                 assembler = Assembler(self._options, self.status)
                 while True:
                     for run in assembler.runs([await receive()]):
+                        require_holder()
                         yield progress.deliver(run)
+                        require_holder()
                         progress.confirm(await self._store.load(self._scope))
 
 
@@ -67,13 +75,13 @@ class _ThreadedStore(AsyncStore):
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._thread = ThreadPoolExecutor(1, "highwater-store")
+        self._thread = PerProcess(lambda: ThreadPoolExecutor(1, "highwater-store"))
 
     async def enrol(self, scope: Scope) -> None:
-        await asyncio.wrap_future(self._thread.submit(self._store.enrol, scope))
+        await asyncio.wrap_future(self._thread.get().submit(self._store.enrol, scope))
 
     async def load(self, scope: Scope) -> str:
-        return await asyncio.wrap_future(self._thread.submit(self._store.load, scope))
+        return await asyncio.wrap_future(self._thread.get().submit(self._store.load, scope))
 
     async def save(self, checkpoint: Checkpoint) -> None:
-        await asyncio.wrap_future(self._thread.submit(self._store.save, checkpoint))
+        await asyncio.wrap_future(self._thread.get().submit(self._store.save, checkpoint))

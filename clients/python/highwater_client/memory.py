@@ -2,6 +2,7 @@
 
 from threading import Lock
 
+from ._forks import PerProcess
 from .errors import CheckpointTaken
 from .store import Checkpoint, Scope, Store
 
@@ -11,7 +12,7 @@ class MemoryStore(Store):
 
     def __init__(self) -> None:
         self._positions: dict[Scope, str] = {}
-        self._lock = Lock()
+        self._lock = PerProcess(Lock)
 
     def enrol(self, scope: Scope) -> None:
         pass
@@ -20,7 +21,7 @@ class MemoryStore(Store):
         return self._positions.get(scope, "")
 
     def save(self, checkpoint: Checkpoint) -> None:
-        with self._lock:
+        with self._lock.get():
             if self.load(checkpoint.scope) != checkpoint.previous:
                 raise CheckpointTaken(checkpoint.scope)
             self._positions[checkpoint.scope] = checkpoint.pos

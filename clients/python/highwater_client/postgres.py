@@ -7,6 +7,7 @@ from typing import Self
 from psycopg import AsyncConnection, Connection
 from psycopg.rows import TupleRow
 
+from ._forks import OwnSocket, Process, keep_inherited, require_own_checkpoint
 from .errors import CheckpointTaken, Error
 from .store import AsyncStore, Checkpoint, Scope, Store
 
@@ -26,7 +27,21 @@ class PostgresStore(Store):
     """Uses the table `highwater_checkpoints`. Outside `transaction`, `connection` commits each statement."""
 
     def __init__(self, conninfo: str) -> None:
+        self._conninfo = conninfo
+        self._creator = Process()
         self.connection = Connection.connect(conninfo, autocommit=True)
+
+    @property
+    def connection(self) -> Connection[TupleRow]:
+        """This process's connection. A forked child opens its own."""
+        if not self._socket.process.is_current:
+            keep_inherited(self._connection)
+            self.connection = Connection.connect(self._conninfo, autocommit=True)
+        return self._connection
+
+    @connection.setter
+    def connection(self, connection: Connection[TupleRow]) -> None:
+        self._connection, self._socket = connection, _own_socket(connection)
 
     def enrol(self, scope: Scope) -> None:
         self.connection.execute(_CREATE)
@@ -37,19 +52,24 @@ class PostgresStore(Store):
         return str(pos)
 
     def save(self, checkpoint: Checkpoint) -> None:
+        require_own_checkpoint(self._creator, checkpoint.scope)
         if not self.connection.execute(_SAVE, (checkpoint.pos, *checkpoint.scope, checkpoint.previous)).rowcount:
             raise CheckpointTaken(checkpoint.scope)
 
     @contextmanager
     def transaction(self, checkpoint: Checkpoint) -> Iterator[Connection[TupleRow]]:
         """Commits the statements of the `with` block together with the checkpoint, or neither."""
+        require_own_checkpoint(self._creator, checkpoint.scope)
+        beginner = Process()
         with self.connection.transaction():
             yield self.connection
+            beginner.require_for_transaction()
             self.save(checkpoint)
 
     def close(self) -> None:
         """Closes the connection."""
-        self.connection.close()
+        if self._socket.process.is_current:
+            self._connection.close()
 
 
 class AsyncPostgresStore(AsyncStore):
@@ -58,6 +78,7 @@ class AsyncPostgresStore(AsyncStore):
     def __init__(self, connection: AsyncConnection[TupleRow]) -> None:
         if not connection.autocommit:
             raise Error("options_invalid", "the store's connection must have autocommit=True")
+        self._creator = Process()
         self.connection = connection
 
     @classmethod
@@ -65,27 +86,56 @@ class AsyncPostgresStore(AsyncStore):
         """Opens a connection for the store."""
         return cls(await AsyncConnection.connect(conninfo, autocommit=True))
 
+    @property
+    def connection(self) -> AsyncConnection[TupleRow]:
+        """The connection. A forked child gets its own at the first call of the store."""
+        return self._connection
+
+    @connection.setter
+    def connection(self, connection: AsyncConnection[TupleRow]) -> None:
+        self._connection, self._socket = connection, _own_socket(connection)
+
     async def enrol(self, scope: Scope) -> None:
-        await self.connection.execute(_CREATE)
-        await self.connection.execute(_ADD, scope)
+        connection = await self._own_connection()
+        await connection.execute(_CREATE)
+        await connection.execute(_ADD, scope)
 
     async def load(self, scope: Scope) -> str:
-        cursor = await self.connection.execute(_LOAD, scope)
+        connection = await self._own_connection()
+        cursor = await connection.execute(_LOAD, scope)
         [[pos]] = await cursor.fetchall()
         return str(pos)
 
     async def save(self, checkpoint: Checkpoint) -> None:
-        cursor = await self.connection.execute(_SAVE, (checkpoint.pos, *checkpoint.scope, checkpoint.previous))
+        require_own_checkpoint(self._creator, checkpoint.scope)
+        connection = await self._own_connection()
+        cursor = await connection.execute(_SAVE, (checkpoint.pos, *checkpoint.scope, checkpoint.previous))
         if not cursor.rowcount:
             raise CheckpointTaken(checkpoint.scope)
 
     @asynccontextmanager
     async def transaction(self, checkpoint: Checkpoint) -> AsyncIterator[AsyncConnection[TupleRow]]:
         """Commits the statements of the `async with` block together with the checkpoint, or neither."""
-        async with self.connection.transaction():
-            yield self.connection
+        require_own_checkpoint(self._creator, checkpoint.scope)
+        beginner = Process()
+        connection = await self._own_connection()
+        async with connection.transaction():
+            yield connection
+            beginner.require_for_transaction()
             await self.save(checkpoint)
 
     async def close(self) -> None:
         """Closes the connection."""
-        await self.connection.close()
+        if self._socket.process.is_current:
+            await self._connection.close()
+
+    async def _own_connection(self) -> AsyncConnection[TupleRow]:
+        if not self._socket.process.is_current:
+            keep_inherited(self._connection)
+            login = self._connection.info
+            self.connection = await AsyncConnection.connect(login.dsn, password=login.password or None, autocommit=True)
+        return self._connection
+
+
+def _own_socket(connection: Connection[TupleRow] | AsyncConnection[TupleRow]) -> OwnSocket:
+    return OwnSocket(lambda: -1 if connection.closed else connection.fileno())

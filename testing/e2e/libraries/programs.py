@@ -14,7 +14,7 @@ from testing.support.npm_package import application, node
 HERE = Path(__file__).resolve().parent
 
 LIBRARY = Path(REPOSITORY, "clients", "python")
-PACKAGES = ["websockets==17.4", "psycopg[binary]==3.3.11", "mypy==2.5.0", "flit_core==4.2.0"]
+PACKAGES = ["websockets==17.4", "psycopg[binary]==3.3.11", "mypy==2.5.0", "flit_core==4.2.0", "gunicorn==27.0.1"]
 INSTALL = ["-m", "pip", "install", "-q", "--disable-pip-version-check"]
 
 
