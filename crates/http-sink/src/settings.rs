@@ -276,6 +276,11 @@ impl Settings {
         self.body == Body::Row || self.has_key_in_path()
     }
 
+    /// Returns true if a copy's receiver loses the values that a row lacks.
+    pub(crate) fn replaces_documents(&self) -> bool {
+        self.mode == Some(Mode::Copy) && self.body == Body::Row && self.method != Method::PATCH
+    }
+
     pub(crate) fn rewrites(&self) -> bool {
         self.typed_values || !self.masks.is_empty()
     }

@@ -2,12 +2,14 @@
 //! apply the same rules and masks.
 //!
 //! `schemas` reads table descriptions, `rewrite` applies masks and typed values, and `row` builds
-//! the requests that stand for one row. `drift` warns of what those requests cannot express.
+//! the requests that stand for one row. `drift` warns of what those requests cannot express, and
+//! `omitted` finds the values that they lack.
 //! `events` and `selection` hold the decisions of the two values of `http.mode`.
 
 mod cascades;
 mod drift;
 mod events;
+mod omitted;
 mod rewrite;
 mod row;
 mod schemas;
@@ -32,6 +34,7 @@ use crate::path::PathValues;
 use crate::settings::{Body, Mode, PATH, RULES, Settings};
 use drift::Drift;
 use events::MissedChanges;
+use omitted::PartialRows;
 use schemas::Schemas;
 use selection::{Selected, Selection};
 
@@ -50,6 +53,7 @@ pub(crate) struct Encoder {
     schemas: Schemas,
     pub(crate) drift: Drift,
     pub(crate) missed: MissedChanges,
+    partial_rows: PartialRows,
     selection: Selection,
     /// The partitions whose next message follows DDL that was not sent. It must wait for all earlier
     /// ones, because a rename changes the order key of a row.
@@ -95,6 +99,7 @@ impl Encoder {
             converter,
             drift: Drift::default(),
             missed: MissedChanges::default(),
+            partial_rows: PartialRows::default(),
             selection: Selection::default(),
             after_ddl: BTreeSet::new(),
             undecided: BTreeMap::new(),
@@ -208,12 +213,26 @@ impl Encoder {
                 Selected::Replacement(record) => decode(record),
                 _ => None,
             };
-            self.drift.note(record, replacement.as_ref().unwrap_or(change), is_selected);
+            let sent = replacement.as_ref().unwrap_or(change);
+            self.drift.note(record, sent, is_selected);
+            if is_selected && self.settings.replaces_documents() {
+                self.note_partial_row(sent, aliases);
+            }
             if is_selected && self.settings.mode == Some(Mode::Copy) {
                 self.drift.note_for_copy(change);
             }
         }
         selected
+    }
+
+    /// Warns if a row erases values at the receiver. The row is still sent, because a receiver that
+    /// obeys `highwater-omitted` keeps those values and needs the others.
+    fn note_partial_row(&mut self, change: &ChangeEvent<'_>, aliases: Option<&Aliases>) {
+        let masks = &self.settings.masks;
+        let is_sent = |column: &str| !masks.removes(change.qualified_table(), aliases, column);
+        if let Some(warning) = self.partial_rows.note(change, is_sent) {
+            self.drift.warn(warning);
+        }
     }
 
     /// Notes that retention has deleted records of a topic before they were sent.

@@ -6,6 +6,7 @@ use highwater_cdc::schema::CHANGES_REPLACED;
 use serde_json::value::RawValue;
 
 use super::key_image;
+use super::omitted::listed_columns;
 use super::rewrite::object;
 use crate::path::encoded;
 use crate::settings::{Mode, RULES, Settings};
@@ -76,6 +77,20 @@ impl Part {
         matches!(self.operation, Operation::Delete | Operation::Tombstone)
     }
 
+    /// Returns the columns whose values the request's row lacks.
+    fn omitted<'a>(&self, change: &'a ChangeEvent<'_>) -> Vec<&'a str> {
+        if !self.is_delete() {
+            return listed_columns(change);
+        }
+        change
+            .states
+            .unchanged
+            .iter()
+            .chain(&change.states.unavailable)
+            .map(String::as_str)
+            .collect()
+    }
+
     /// Returns the row, without the placeholders of values that the change lacks.
     pub(super) fn body(
         &self,
@@ -85,7 +100,9 @@ impl Part {
         let image = if self.is_delete() { change.envelope.before } else { change.envelope.after };
         let Image(columns) = image.and_then(Image::parse).ok_or("has no row")?;
         let columns = columns.iter().map(|(name, json)| (&**name, *json));
-        let row = RawValue::from_string(object(columns.filter(|(name, _)| !change.lacks(name))));
+        let omitted = self.omitted(change);
+        let row =
+            RawValue::from_string(object(columns.filter(|(name, _)| !omitted.contains(name))));
         Ok(format.write(&row.map_err(|_| "has no row")?))
     }
 
@@ -97,8 +114,7 @@ impl Part {
             Operation::SnapshotRow => "read",
             _ => "delete",
         };
-        let omitted = change.states.unchanged.iter().chain(&change.states.unavailable);
-        let omitted: Vec<_> = omitted.map(|column| encoded(column)).collect();
+        let omitted: Vec<_> = self.omitted(change).into_iter().map(encoded).collect();
         let mut headers = vec![
             ("highwater-operation", operation.to_owned()),
             ("highwater-table", encoded(change.qualified_table().unwrap_or_default())),
