@@ -43,6 +43,9 @@ pub struct SourceColumn {
     pub has_own_order: bool,
     /// Whether a PostgreSQL collation finds different texts equal.
     pub has_own_equality: bool,
+    /// Whether an update can lack the column's unchanged value, unless the old row is logged.
+    #[serde(default)]
+    pub may_be_omitted: bool,
 }
 
 impl SourceColumn {

@@ -25,6 +25,7 @@ mod times;
 mod typed;
 mod value_type;
 mod warning;
+mod whole_rows;
 
 pub use catalog::{CATALOG_REPORT, SourceCatalog, SourceColumn};
 pub use filter::Rules;
@@ -37,3 +38,11 @@ pub use row_versions::RowVersions;
 pub use tested_columns::TestedColumns;
 pub use typed::{ANY_JSON, typed_json_type, typed_value};
 pub use warning::{OLD_VALUES_REPORT, OldValues, Warning, warnings};
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::whole_rows::{
+        LOB_MODE, PartialTables, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
+    };
+}

@@ -16,6 +16,7 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
     let names: Vec<_> = tables.iter().map(|(name, _)| name).collect();
     let mut definitions = catalog::definitions(&mut session, &names, false).await?;
     let (mut found, rules) = (SourceCatalog::default(), &settings.shared.options.columns);
+    let row_image = variables.get("binlog_row_image");
     for name in names {
         let lookup = match definitions.remove(name) {
             Some(lookup) => lookup,
@@ -29,14 +30,33 @@ pub(crate) async fn read(settings: &Settings) -> Result<SourceCatalog> {
                 SourceColumn::new(&own.name, &own.sql_type, table.key.contains(&own.name));
             column.described.json_type =
                 json_type(&schema.logical_type, settings.shared.modes.as_ref()).into();
+            column.may_be_omitted = row_image != "NOBLOB" || is_stored_as_blob(&own.sql_type);
             column.apply(rules, &[name.plain()]);
             column
         });
         found.tables.insert(name.to_string(), columns.collect());
-        if matches!(variables.get("binlog_row_image"), "MINIMAL" | "NOBLOB") {
+        if matches!(row_image, "MINIMAL" | "NOBLOB") {
             let sql = Some("SET GLOBAL binlog_row_image = 'FULL'".to_owned());
             found.old_values.push(OldValues { table: name.to_string(), sql });
         }
     }
     Ok(found)
+}
+
+/// Returns true for the types whose unchanged values `binlog_row_image=NOBLOB` omits.
+fn is_stored_as_blob(sql_type: &str) -> bool {
+    const ENDINGS: [&str; 9] = [
+        "blob",
+        "text",
+        "json",
+        "vector",
+        "geometry",
+        "point",
+        "linestring",
+        "polygon",
+        "collection",
+    ];
+
+    let name = sql_type.split(['(', ' ']).next().unwrap_or_default();
+    ENDINGS.iter().any(|ending| name.ends_with(ending))
 }

@@ -10,6 +10,9 @@ use crate::schema::column_type::{json_type, type_id};
 /// The provider of a database's locale is read through JSON, because releases before 15 lack the
 /// column. The built-in provider and the C locales compare bytes, which is the order of code points
 /// only in some encodings.
+///
+/// Only a value of variable length moves to a TOAST table, which a table of short rows lacks. A
+/// partitioned table has none either, but its partitions may.
 const COLUMNS: &str = "
     WITH RECURSIVE base(domain, oid) AS (
         SELECT oid, typbasetype FROM pg_type WHERE typtype = 'd'
@@ -25,7 +28,9 @@ const COLUMNS: &str = "
         ((CASE c.collprovider WHEN 'd' THEN own.provider || ':' || own.locale
           ELSE concat(c.collprovider::text, ':', c.collcollate) END) ~* '^(b:|c:(C|POSIX|C[.]UTF-?8)$)'
          AND getdatabaseencoding() IN ('UTF8', 'SQL_ASCII', 'LATIN1')) IS NOT TRUE,
-        c.collisdeterministic IS FALSE
+        c.collisdeterministic IS FALSE,
+        a.attlen = -1 AND EXISTS (SELECT FROM pg_class t WHERE t.oid = a.attrelid
+                                  AND (t.reltoastrelid <> 0 OR t.relkind = 'p'))
     FROM pg_attribute a CROSS JOIN own LEFT JOIN pg_collation c ON c.oid = a.attcollation
     LEFT JOIN (SELECT base.* FROM base JOIN pg_type USING (oid) WHERE typtype <> 'd') b
            ON b.domain = a.atttypid
@@ -50,5 +55,6 @@ fn column(row: &Row) -> SourceColumn {
     column.labels = row.get(8);
     column.has_own_order = row.get(9);
     column.has_own_equality = row.get(10);
+    column.may_be_omitted = row.get(11);
     column
 }
