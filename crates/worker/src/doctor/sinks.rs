@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use highwater_cdc::rules::Warning;
+use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{Finding, Severity};
 use tokio::time::timeout;
 
 use crate::herder::Herder;
+use crate::plan::Plan;
 use crate::storage::Shortfall;
 
 /// The time after which the doctor uses the previous count of dead letters.
@@ -18,6 +20,7 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     drop(timeout(COUNT_TIMEOUT, Box::pin(herder.count_dead_letters(name))).await);
     let pending = herder.pending_dead_letters(name).filter(|count| *count > 0);
     let warnings = herder.sink_warnings(&plan).await;
+    let partial = timeout(COUNT_TIMEOUT, Box::pin(of_partial_rows(herder, &plan))).await;
     let stored =
         timeout(COUNT_TIMEOUT, Box::pin(herder.shared.offsets.shortfall(name, None))).await;
     let mut shortfall = stored.ok().and_then(Result::ok).unwrap_or_default();
@@ -31,7 +34,21 @@ pub(super) async fn examine(herder: &Herder, name: &str) -> Vec<Finding> {
     let findings = pending.map(of_dead_letters).into_iter().chain(of_receiver(&shortfall));
     let findings = findings.chain(of_missed_changes(&shortfall)).chain(loss);
     let findings = findings.chain(plan.sink().into_iter().flat_map(|sink| sink.warnings()));
-    findings.chain(warnings.into_iter().map(of_rule)).collect()
+    findings.chain(partial.ok().flatten()).chain(warnings.into_iter().map(of_rule)).collect()
+}
+
+/// The source's own check reports a database that does not answer.
+async fn of_partial_rows(herder: &Herder, plan: &Plan) -> Option<Finding> {
+    let sink = plan.sink()?;
+    let webhook = ReplacingWebhook::of(|key| sink.config.text(key))?;
+    let what = herder.partial_rows(sink, &webhook, None).await.ok()??;
+    Some(Finding::new(
+        Severity::Warning,
+        "WEBHOOK_COPY_DIFFERS",
+        format!("the webhook {what}"),
+        "a document loses the values that an update omits",
+        "run the SQL in the warning, or change the method; then request a snapshot of those tables",
+    ))
 }
 
 fn of_loss(Shortfall { facts, lost, .. }: &Shortfall) -> Option<Finding> {

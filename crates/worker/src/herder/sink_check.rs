@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cdc::encode::ValueModes;
+use highwater_cdc::rules::internal::{
+    LOB_MODE, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
+};
 use highwater_cdc::rules::{
     CATALOG_REPORT, DescribedTable, Lineage, Masks, OLD_VALUES_REPORT, OldValues, Review, Rules,
     SourceCatalog, Warning,
@@ -60,6 +63,68 @@ impl Herder {
             }
         }
         Ok(())
+    }
+
+    /// Rejects a webhook that replaces documents, if it would get partial rows of a table that the
+    /// stored webhook does not send in that way.
+    pub(super) async fn check_whole_rows(
+        &self,
+        sink: &SinkPipeline,
+        wanted: &Properties,
+        stored: Option<&Properties>,
+    ) -> Result<(), Vec<Problem>> {
+        let Some(webhook) = ReplacingWebhook::of(|key| sink.config.text(key)) else {
+            return Ok(());
+        };
+        let has_same_topics = |stored: &&Properties| {
+            ["topics", "topics.regex"].into_iter().all(|key| stored.get(key) == wanted.get(key))
+        };
+        let earlier = stored.filter(has_same_topics).and_then(|stored| {
+            ReplacingWebhook::of(|key| stored.get(key).map_or("", String::as_str))
+        });
+        if earlier.as_ref() == Some(&webhook) {
+            return Ok(());
+        }
+
+        let what = match self.partial_rows(sink, &webhook, earlier.as_ref()).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(what)) => what,
+            Err(source) => format!(
+                "needs whole rows, but the database of connector {source} did not answer whether \
+                 it logs them; retry when it is available"
+            ),
+        };
+        Err(vec![Problem::new(ReplacingWebhook::KEY, what)])
+    }
+
+    /// Describes the tables of which `webhook` can get partial rows, apart from those of `earlier`.
+    /// The error is the name of a source that did not answer.
+    pub(crate) async fn partial_rows(
+        &self,
+        sink: &SinkPipeline,
+        webhook: &ReplacingWebhook,
+        earlier: Option<&ReplacingWebhook>,
+    ) -> Result<Option<String>, String> {
+        let topics = self.topics_read(sink).await.unwrap_or_default();
+        for (name, source) in self.sources_writing(&topics) {
+            let catalog = if omits_unchanged_lobs(source.config.text(LOB_MODE)) {
+                self.table_versions(&source).await.as_deref().map(catalog_with_omitted_lobs)
+            } else {
+                self.report_within(TIMEOUT, &name, CATALOG_REPORT).await
+            };
+            let catalog = catalog.ok_or(name)?;
+
+            let mut own: Vec<&str> = topics.iter().map(|topic| &**topic).collect();
+            own.retain(|topic| ownership::writes(&source.topics, topic));
+            let mut partial = webhook.partial_tables(&catalog, &own);
+            if let Some(earlier) = earlier {
+                partial.remove_stored(&earlier.partial_tables(&catalog, &own));
+            }
+            if !partial.is_empty() {
+                return Ok(partial.problem());
+            }
+        }
+        Ok(None)
     }
 
     /// Warns if new settings give a copy other rows or values than its receiver already has.

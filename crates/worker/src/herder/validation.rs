@@ -86,6 +86,7 @@ impl Herder {
         if let Some(sink) = plan.sink() {
             Box::pin(self.check_transforms(sink)).await?;
             Box::pin(self.check_copy(sink, properties, stored.as_ref())).await?;
+            Box::pin(self.check_whole_rows(sink, properties, stored.as_ref())).await?;
         }
         let (was_chosen, is_chosen) =
             (stored.as_ref().map(debezium::is_chosen), debezium::is_chosen(properties));

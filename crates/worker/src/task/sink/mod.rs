@@ -14,6 +14,7 @@ mod delivery;
 pub(crate) mod group_expiry;
 pub(crate) mod lag_probe;
 mod offset_tracker;
+mod partial_rows;
 mod poll_loop;
 mod progress;
 mod reporter;

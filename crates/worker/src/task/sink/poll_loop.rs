@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
 use super::group_expiry::UncopiedOffsets;
+use super::partial_rows::PartialRowWatch;
 use super::progress::SkipCount;
 use super::shortfall::KeptShortfall;
 use super::source_moves::{Generations, WebhookMode};
@@ -78,6 +79,7 @@ pub(crate) struct RunningSink {
     pub(super) shortfall: KeptShortfall,
     pub(super) uncopied: UncopiedOffsets,
     pub(super) webhook_mode: Option<WebhookMode>,
+    pub(super) partial_rows: PartialRowWatch,
     pub(crate) generations: Generations,
 }
 
@@ -230,6 +232,7 @@ impl RunningSink {
             Polled::Assigned(offsets) => {
                 self.context.tracker().open(&offsets);
                 self.task.open(&offsets).await?;
+                self.watch_partial_rows(&offsets);
                 let rewinds = self.context.rewinds.lock().clone();
                 for (partition, offset) in &offsets {
                     if !rewinds.contains_key(partition) {
@@ -389,6 +392,7 @@ impl RunningSink {
         self.store_shortfall(&facts).await?;
         self.shortfall.complete(&mut facts);
         self.starts.add_facts(&mut facts);
+        self.partial_rows.add_facts(&mut facts);
         self.status.send_if_modified(|status| {
             let changed = status.activity != activity || status.facts != facts;
             (status.activity, status.facts) = (activity, facts);

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::batch::SinkBatch;
 use super::context::WorkerSinkContext;
 use super::group_expiry::{UncopiedOffsets, has_copies};
+use super::partial_rows::PartialRowWatch;
 use super::poll_loop::RunningSink;
 use super::progress::SkipCount;
 use super::reporter::Reporter;
@@ -88,6 +89,7 @@ pub(crate) async fn open(
         shortfall: Default::default(),
         uncopied: UncopiedOffsets::new(has_copies(pipeline)),
         webhook_mode: WebhookMode::of(pipeline),
+        partial_rows: PartialRowWatch::new(pipeline),
         generations: Default::default(),
         takes_repairs: matches!(pipeline.config.text("write.mode"), "mirror" | "soft_delete"),
         starts: Starts::new(sink.begin, matches!(sink.consumer.reset, OffsetReset::Earliest)),
