@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use highwater_api::delivery::Attempt;
 use highwater_cdc::rules::Rules;
+use highwater_cdc::rules::internal::ReplacingWebhook;
 use highwater_connector::{SinkConnector as _, mask_url_passwords};
 use highwater_control::error::{CommandError, Exit, listed};
 use highwater_control::operator::{Event, Operator};
@@ -261,13 +262,16 @@ impl Webhook {
         }
     }
 
-    /// Checks a copy's rules against the tables. A new source had described none during the plan.
-    async fn check_rules(&self, api: &dyn Server) -> Result<(), CommandError> {
+    /// Checks a new copy against the tables. A new source did not exist during the plan.
+    async fn check_tables(&self, api: &dyn Server) -> Result<(), CommandError> {
         let rules = serde_json::from_str(&plain(&self.config[RULES])).unwrap_or_default();
         let tests_values = Rules::from_json(&rules).is_ok_and(|rules| rules.filters_values());
-        if self.stored.is_some() || !has_mode(&self.config, "copy") || !tests_values {
+        let replacing = ReplacingWebhook::of(|key| self.config[key].as_str().unwrap_or_default());
+        let needs_old_rows = tests_values || replacing.is_some();
+        if self.stored.is_some() || !has_mode(&self.config, "copy") || !needs_old_rows {
             return Ok(());
         }
+
         // The wait only improves the check: the sink's status warns of tables that appear later.
         let mut known = 0;
         for _ in 0..DESCRIPTION_POLLS {
@@ -286,7 +290,7 @@ impl Webhook {
     /// Stores the sink, sends the test request, and starts the sink. Returns a summary.
     pub(crate) async fn start(&self, api: &dyn Server) -> Result<String, CommandError> {
         let Self { name, origin, config, .. } = self;
-        self.check_rules(api).await?;
+        self.check_tables(api).await?;
         if self.stored.is_some() {
             // This also restarts a task that has failed.
             configs::reconfigure(api, Method::PUT, name, config, true).await?.1.settled().await?;

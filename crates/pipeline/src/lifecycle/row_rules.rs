@@ -1,4 +1,5 @@
-//! Checks the new rules of a file's streams and webhooks against the source's catalog.
+//! Checks the new rules of a file's streams and webhooks against the source's catalog, and that a
+//! webhook which replaces documents gets whole rows.
 //!
 //! The connector runs in this process, because a new pipeline has neither a stored connector nor
 //! table descriptions. Stored rules are not checked: they follow columns that were renamed since.
@@ -6,6 +7,9 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use highwater_cdc::rules::internal::{
+    LOB_MODE, ReplacingWebhook, catalog_with_omitted_lobs, omits_unchanged_lobs,
+};
 use highwater_cdc::rules::{
     CATALOG_REPORT, Masks, Review, Rules, SourceCatalog, SourceColumn, Warning,
 };
@@ -18,7 +22,7 @@ use highwater_control::remedy::RETRY;
 use highwater_control::text::safe;
 use serde_json::json;
 
-use super::changes::{Changes, DestinationChange};
+use super::changes::{Change, Changes, DestinationChange};
 use super::checks::Checks;
 use super::discover::Kind;
 use super::selection::{STREAM_KEYS, WEBHOOK_KEYS};
@@ -56,6 +60,22 @@ fn new_rules(
     Some([earlier, rules])
 }
 
+fn replacing_webhook(config: &Settings) -> Option<ReplacingWebhook> {
+    ReplacingWebhook::of(|key| setting(config, key))
+}
+
+/// Returns the source's new settings with its stored choice of tables and values, if that differs.
+/// The stored login may no longer work.
+fn with_stored_selection(source: &Change) -> Option<Settings> {
+    let stored = source.before.as_ref()?;
+    let selects = |key: &String| key.ends_with("clude.list") || key == LOB_MODE;
+
+    let mut settings = source.after.clone();
+    settings.retain(|key, _| !selects(key));
+    settings.extend(stored.clone().into_iter().filter(|(key, _)| selects(key)));
+    (settings != source.after).then_some(settings)
+}
+
 fn catalog_of(tables: &[Table]) -> SourceCatalog {
     let mut catalog = SourceCatalog::default();
     for table in tables {
@@ -73,6 +93,8 @@ fn catalog_of(tables: &[Table]) -> SourceCatalog {
 impl Checks<'_> {
     /// Fails at the first destination with a test that cannot work as written.
     pub(super) async fn confirm_rules(&self, changes: &Changes<'_>) -> Result<()> {
+        Box::pin(self.confirm_whole_rows(changes)).await?;
+
         let changed: Vec<_> =
             changes.destinations.iter().filter_map(|it| Some((it, new_rules(it)?))).collect();
         if changed.is_empty() {
@@ -114,6 +136,52 @@ impl Checks<'_> {
             self.context.api.operator().warn(&warning);
         }
         Ok(())
+    }
+
+    /// Fails at the first webhook that would begin to replace documents with partial rows.
+    async fn confirm_whole_rows(&self, changes: &Changes<'_>) -> Result<()> {
+        let stored_selection = with_stored_selection(&changes.source);
+        for DestinationChange { wanted, change, .. } in &changes.destinations {
+            let Some(webhook) = replacing_webhook(&change.after) else { continue };
+            let stored = change.before.as_ref().and_then(replacing_webhook);
+            if stored.as_ref() == Some(&webhook) && stored_selection.is_none() {
+                continue;
+            }
+
+            let catalog = self.omission_catalog(&changes.source.after).await?;
+            let mut partial = webhook.partial_tables(&catalog, &[]);
+            if let Some(stored) = stored.filter(|_| !partial.is_empty()) {
+                let earlier = match &stored_selection {
+                    Some(source) => self.omission_catalog(source).await?,
+                    None => catalog,
+                };
+                partial.remove_stored(&stored.partial_tables(&earlier, &[]));
+            }
+
+            if let Some(what) = partial.problem() {
+                let part = &wanted.part;
+                let line = part.lines.get(ReplacingWebhook::KEY).unwrap_or(&part.line);
+                let cause = format!("{} {what}", wanted.spec.key);
+                return Err(self.wanted.spec.mistake(
+                    *line,
+                    cause,
+                    "change the method or the source",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the catalog that tells which values the source can omit.
+    async fn omission_catalog(&self, config: &Settings) -> Result<SourceCatalog> {
+        let omits_lobs = omits_unchanged_lobs(setting(config, LOB_MODE));
+        // A listing does not tell what the database logs.
+        if !omits_lobs && self.listing(config)?.is_some() {
+            return Ok(SourceCatalog::default());
+        }
+
+        let catalog = self.rule_catalog(config).await?.unwrap_or_default();
+        Ok(if omits_lobs { catalog_with_omitted_lobs(&catalog.described()) } else { catalog })
     }
 
     /// Returns `None` for a source that can describe its tables only while it runs.
