@@ -47,7 +47,7 @@ class WholeRows(ShopTest):
 
     def test_a_file_needs_the_identity_of_each_partition(self):
         self.write_search()
-        self.run_printed_sql(self.apply(code=2))
+        self.run_printed_sql(self.apply(code=3))
         self.assertEqual(self.traces(), [])
 
         self.apply()
@@ -60,12 +60,12 @@ class WholeRows(ShopTest):
         self.write_search(tables=["counters"])
         self.apply()
         self.write_search(tables=["counters", "articles"])
-        self.assertIn("REPLICA IDENTITY FULL", self.apply("--yes", code=2))
+        self.assertIn("REPLICA IDENTITY FULL", self.apply("--yes", code=3))
 
         self.write_search(REPLACING | {"http.method": "PATCH"}, tables=["counters", "articles"])
         self.apply("--yes")
         self.write_search(tables=["counters", "articles"])
-        self.assertIn("REPLICA IDENTITY FULL", self.apply("--yes", code=2))
+        self.assertIn("REPLICA IDENTITY FULL", self.apply("--yes", code=3))
         answer = self.server.request("PATCH", "/connectors/shop-search/config", {"http.method": "POST"})
         self.assertIn("REPLICA IDENTITY FULL", answer.body)
 
@@ -92,33 +92,32 @@ class WholeRows(ShopTest):
         self.highwater("snapshot", "shop", "notes")
         self.assertIn("body", self.document("Partial"))
 
-    def test_a_key_change_keeps_the_columns_that_only_its_old_row_lacks(self):
-        self.sql("ALTER TABLE counters ADD title varchar(20) NOT NULL; INSERT INTO counters VALUES (1, 'a', 'First')")
-        login = {"hostname": "127.0.0.1", "port": self.cluster.port, "user": "open", "dbname": "shop"}
-        source = {"connector.class": "postgres", "topic.prefix": "shop", "table.include.list": "public.counters"}
-        source |= {f"database.{key}": value for key, value in login.items()}
-        source |= {f"{part}.converter": "org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")}
-        self.server.rest("PUT", "/connectors/shop/config", source)
-        await_barrier(self.server, "shop")
-        sink = {"connector.class": "HttpSink", "topics": "shop", "http.url": self.receiver.origin, "http.mode": "copy"}
-        self.server.rest("PUT", "/connectors/search/config", sink | REPLACING)
-        self.document("First")
-
-        self.sql("UPDATE counters SET id = 2, title = 'Moved'")
-        self.assertEqual(self.document("Moved"), {"id": 2, "label": "a", "title": "Moved"})
-        self.assertNotIn("document", self.status("search"))
-
-    def test_mysql_needs_full_images_at_creation_and_later(self):
+    def mysql(self, statements, settings=None):
         database = Database()
         self.addCleanup(database.stop)
         database.start()
-        database.run("""CREATE DATABASE shop; USE shop; SET GLOBAL binlog_row_image = 'NOBLOB';
+        database.run(f"CREATE DATABASE shop; USE shop; {statements}")
+        source = {"connector.class": "mysql", "topic.prefix": "shop", "database.include.list": "shop"}
+        self.server.rest("PUT", "/connectors/shop/config", source | database.login() | (settings or {}))
+        await_barrier(self.server, "shop")
+        return database
+
+    def test_an_update_keeps_the_columns_that_only_its_old_row_lacks(self):
+        table = """CREATE TABLE articles (id int PRIMARY KEY, title varchar(20) NOT NULL);
+            INSERT INTO articles VALUES (1, 'Draft')"""
+        database = self.mysql(table, {"debezium.defaults": "true"})
+        sink = {"connector.class": "HttpSink", "topics": "shop.shop.articles", "http.url": self.receiver.origin}
+        self.server.rest("PUT", "/connectors/search/config", sink | REPLACING | {"http.mode": "copy"})
+        self.document("Draft")
+
+        database.run("SET SESSION binlog_row_image = 'MINIMAL'; UPDATE shop.articles SET title = 'Final'")
+        update = wait_until("the update arrives", lambda: self.receiver.requests[1:])[0]
+        self.assertEqual(json.loads(update.body), {"id": 1, "title": "Final"})
+
+    def test_mysql_needs_full_images_at_creation_and_later(self):
+        database = self.mysql("""SET GLOBAL binlog_row_image = 'NOBLOB';
             CREATE TABLE articles (id int PRIMARY KEY, title varchar(20), body mediumtext);
             CREATE TABLE counters (id int PRIMARY KEY, n int); INSERT INTO articles VALUES (1, 'Draft', 'text')""")
-        source = {"connector.class": "mysql", "topic.prefix": "shop", "database.include.list": "shop"}
-        self.server.rest("PUT", "/connectors/shop/config", source | database.login())
-        await_barrier(self.server, "shop")
-
         sink = {"connector.class": "HttpSink", "topics": "shop", "http.url": self.receiver.origin, "http.mode": "copy"}
         rejection = self.server.request("PUT", "/connectors/search/config", sink | REPLACING).body
         self.assertIn("updates of shop.articles can", rejection)
