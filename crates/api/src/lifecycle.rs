@@ -190,6 +190,24 @@ pub struct PartStatus {
     pub exclude_columns: Vec<String>,
 }
 
+/// A cut-over that has released its target to applications.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct RecordedCutover {
+    /// The sink that has filled the target.
+    pub sink: String,
+    /// The target, as `DATABASE at HOST:PORT`.
+    pub target: String,
+}
+
+/// The cut-overs that a server has recorded. They outlive their pipelines.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct CutoverList {
+    /// The cut-overs, by sink.
+    pub cutovers: Vec<RecordedCutover>,
+}
+
 /// A pipeline as a file.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]

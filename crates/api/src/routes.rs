@@ -119,6 +119,17 @@ pub static ROUTES: &[Route] = &[
     route::<pipelines::PipelineAnswer>("post", "/pipelines", "Create a pipeline")
         .body::<pipelines::PipelineRequest>()
         .errors(&[409, 422]),
+    route::<lifecycle::CutoverList>(
+        "get",
+        "/pipelines/cutovers",
+        "List the databases that were cut over",
+    ),
+    route::<lifecycle::RecordedCutover>(
+        "post",
+        "/pipelines/cutovers",
+        "Record a cut-over, so that no pipeline overwrites its target",
+    )
+    .body::<lifecycle::RecordedCutover>(),
     route::<lifecycle::PipelineList>("get", "/pipelines", "List the pipelines"),
     route::<lifecycle::PipelinePlan>(
         "post",

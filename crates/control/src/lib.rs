@@ -37,4 +37,5 @@ pub mod internal {
     pub use highwater_api::snapshots::SnapshotCause;
 
     pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
+    pub use crate::server::cutovers::{cut_over_sinks, record_cutover};
 }

@@ -11,6 +11,7 @@
 //! - `record`: turns trail records and Connect values into changes of rows.
 //! - `sql`: decides tables, batches and the text of statements, without I/O.
 //! - `evolve`: plans the schema changes that keep a table equal to its source, without I/O.
+//! - `protection`: decides which tables a sink must not overwrite after a cut-over, without I/O.
 //! - `target`: the connection, the catalog, the checkpoints and the removal of old rows.
 //! - `schema`: copies types, indexes and constraints from the source's catalog, and follows them.
 //! - `privileges`: compares and copies owners, grants and settings, for the cut-over.
@@ -33,6 +34,7 @@ mod evolve;
 mod keys;
 mod kind;
 mod privileges;
+mod protection;
 mod record;
 pub mod schema;
 mod settings;

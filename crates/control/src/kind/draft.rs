@@ -76,6 +76,11 @@ pub struct ReplicateOptions {
     pub copies_directly: Option<bool>,
     /// Whether the sink may replace existing rows.
     pub overwrite: bool,
+    /// Whether a pipeline file asks for this. A restart repeats its `overwrite`, which therefore
+    /// covers only the first copy of a table.
+    pub is_from_file: bool,
+    /// Whether the server has applied that file before, and has lost its connectors since.
+    pub was_applied: bool,
     /// The sink in the opposite direction, which a cut-over removes before this pipeline starts.
     pub reverses: Option<String>,
     /// Whether only the target's SQL is wanted.

@@ -48,7 +48,7 @@ pub use verifier::{
     Comparison, INCOMPLETE, SourceRows, SourceTables, Verifier, VerifyOptions, recheck_for,
 };
 
-/// A kind of destination. Only [`Self::forget`] and [`Self::store_rules`] contact it.
+/// A kind of destination. Only its `async` methods contact it.
 #[async_trait(?Send)]
 pub trait TargetKind: Send + Sync {
     /// Returns the `kind` that the REST API reports for its sinks.
@@ -92,6 +92,16 @@ pub trait TargetKind: Send + Sync {
     /// false if that is left to a reset of the sink's offsets, which is the default.
     async fn forget(&self, _sink: &str, _resolved: &Settings) -> Result<bool, CommandError> {
         Ok(false)
+    }
+
+    /// Records in the target that a sink has used the `overwrite: true` of a pipeline file. The record
+    /// must survive [`Self::forget`]. The default keeps none.
+    async fn remember_overwrite(
+        &self,
+        _sink: &str,
+        _resolved: &Settings,
+    ) -> Result<(), CommandError> {
+        Ok(())
     }
 
     /// Returns true if a cut-over has stopped a sink permanently. By default there are no cut-overs.

@@ -101,6 +101,17 @@ pub trait Target {
         Ok(None)
     }
 
+    /// Lets one pipeline overwrite rows that the target protects, for `highwater allow-overwrite`.
+    /// Unless `code` is the target's current confirmation code, fails with an error that has it.
+    async fn allow_overwrite(
+        &mut self,
+        _operator: &dyn Operator,
+        _code: Option<&str>,
+    ) -> Result<(), CommandError> {
+        Err(CommandError::usage("allow-overwrite applies only to databases")
+            .remedy("follow the remedy in the pipeline's error"))
+    }
+
     /// Rejects options before a server is contacted.
     fn accept(&self, _options: &ReplicateOptions) -> Result<(), CommandError> {
         Ok(())
@@ -150,6 +161,11 @@ pub trait Target {
         _api: &dyn Server,
         _draft: &mut Draft,
     ) -> Result<(), CommandError> {
+        Ok(())
+    }
+
+    /// Uses up the consent to overwrite on which [`Self::examine`] has relied. The sink exists.
+    async fn use_consent(&mut self) -> Result<(), CommandError> {
         Ok(())
     }
 

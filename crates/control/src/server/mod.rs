@@ -2,8 +2,10 @@
 //!
 //! `configs` checks and changes a configuration, and `findings` interprets the checks. `status`
 //! reads a status, and `watch` waits for one. `tables` lists a source's tables and reads them again.
+//! `cutovers` records the databases that are live.
 
 pub mod configs;
+pub(crate) mod cutovers;
 pub mod findings;
 pub mod status;
 pub mod tables;

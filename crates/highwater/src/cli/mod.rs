@@ -30,7 +30,7 @@ use highwater_control::error::CommandError;
 
 use crate::server::{self, Registry};
 use args::{Cli, Command};
-use pipelines::{capture, cutover, pipeline, replicate, verify};
+use pipelines::{allow_overwrite, capture, cutover, pipeline, replicate, verify};
 
 /// Runs one command.
 pub(crate) async fn run(cli: &Cli, registry: &Registry) -> Result<(), CommandError> {
@@ -39,6 +39,7 @@ pub(crate) async fn run(cli: &Cli, registry: &Registry) -> Result<(), CommandErr
         Command::Replicate(arguments) => replicate::run(cli, arguments, registry).await,
         Command::Verify(arguments) => verify::run(cli, arguments, registry).await,
         Command::Cutover(arguments) => cutover::run(cli, arguments, registry).await,
+        Command::AllowOverwrite(arguments) => allow_overwrite::run(cli, arguments, registry).await,
         Command::Run(arguments) => Box::pin(pipelines::run::run(cli, arguments, registry)).await,
         Command::Pipeline { command } => pipeline::run(cli, command).await,
         Command::Server(flags) => server::run(flags, registry).await,

@@ -112,7 +112,9 @@ pub(crate) fn asked(method: &Method, path: &str, upgrade: bool) -> RequiredAcces
             (operation, Target::Connector((*name).to_owned()))
         }
         // The handlers show and steer only the connectors that the user's grants cover.
-        ["highwater", "v1", "pipelines"] | ["highwater", "v1", "pipelines", _, "status"]
+        ["highwater", "v1", "pipelines"]
+        | ["highwater", "v1", "pipelines", "cutovers"]
+        | ["highwater", "v1", "pipelines", _, "status"]
             if looks =>
         {
             (Operation::Describe, Target::Server)

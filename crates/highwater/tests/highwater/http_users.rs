@@ -28,6 +28,8 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("post", "/highwater/v1/backup", "admin"),
     ("get", "/highwater/v1/restore", "view"),
     ("post", "/highwater/v1/restore", "admin"),
+    ("get", "/highwater/v1/pipelines/cutovers", "view"),
+    ("post", "/highwater/v1/pipelines/cutovers", "admin"),
     ("get", "/highwater/v1/streams", "view"),
     ("get", "/highwater/v1/streams/{stream}", "view"),
     ("get", "/services/v2/stream", "view"),

@@ -32,6 +32,7 @@ impl Run<'_> {
             // An earlier run may have deleted the sink.
             Err(error) => self.begun_removal(connectors, markers).ok_or(error)?,
         };
+        self.record_in_server(&marker.sink).await?;
         self.complete_removal(&mut marker).await?;
         let way_back = marker.reversal.as_ref().map(|plan| &plan.name);
         if let Some(name) = way_back.filter(|name| connectors.iter().any(|it| it.name == **name)) {

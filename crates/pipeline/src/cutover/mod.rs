@@ -22,6 +22,7 @@ use std::time::Duration;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::record_cutover;
 use highwater_control::kind::{
     CUTOVER_REFUSED, CutoverLog, CutoverTarget, Kinds, Marker, Phase, SinkMatch, Target, refused,
 };
@@ -129,7 +130,8 @@ impl<'a> Cutover<'a> {
             let writes = |own: &Pipeline| target.sink_match(&own.sink.config) == SinkMatch::Exact;
             pipelines.retain(|own| writes(own) || !reads(&own.source, &new));
         }
-        let mut run = Run { api, kinds, options, source, databases, log };
+        let mut run =
+            Run { api, kinds, options, source, target_label: target.label(), databases, log };
         let outcome = Box::pin(run.perform(&connectors, &pipelines)).await;
         if outcome.as_ref().err().is_none_or(|error| error.code == CUTOVER_REFUSED) {
             log.warn_of_unmatched();
@@ -145,6 +147,8 @@ struct Run<'a> {
     options: CutoverOptions,
     /// The source's address. Only `databases` connects to it.
     source: Endpoint,
+    /// The name under which the server records the target.
+    target_label: String,
     databases: Box<dyn CutoverTarget + 'a>,
     log: &'a CutoverLog<'a>,
 }
@@ -344,8 +348,26 @@ impl Run<'_> {
             (marker.phase, marker.was_done) = (Phase::Done, true);
             self.databases.store(&marker).await?;
         }
+        self.record_in_server(sink).await?;
         self.log.say("sink", &format!("connector {sink} is stopped"));
         Ok(())
+    }
+
+    /// Records the cut-over in the server's data too, in case somebody drops the target's markers.
+    async fn record_in_server(&self, sink: &str) -> Result<(), CommandError> {
+        match through_outage(async || record_cutover(self.api, sink, &self.target_label).await)
+            .await
+        {
+            // The server is of an earlier release, or the user is no administrator.
+            Err(error) if matches!(error.exit, Exit::NotFound | Exit::Denied) => {
+                self.log.warn(&format!(
+                    "only the target's tables highwater_* record the cut-over, so keep them: {}",
+                    error.what
+                ));
+                Ok(())
+            }
+            recorded => recorded,
+        }
     }
 
     /// Returns true once the sink and all its tasks have stopped.

@@ -202,9 +202,10 @@ impl Run<'_> {
         let [new, old] = self.reversal_target()?.logins().await?;
         let statement_timeout = self.options.statement_timeout;
         let options = CutoverOptions { statement_timeout, ..CutoverOptions::default() };
-        let Cutover { kinds, options, source, databases, log, .. } =
+        let Cutover { kinds, options, source, target, databases, log } =
             Cutover::new(&self.kinds, self.log, [&new, &old], options)?;
-        let mut back = Run { api, kinds, options, source, databases, log };
+        let mut back =
+            Run { api, kinds, options, source, target_label: target.label(), databases, log };
         if back.databases.markers().await?.iter().any(|it| it.sink == pipeline.sink.name) {
             let what = format!("pipeline {name} has been cut over to the old database");
             return Err(refused(&what, "check that the source URL comes first"));

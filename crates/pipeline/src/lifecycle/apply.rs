@@ -27,7 +27,7 @@ use super::effects::{Effects, step};
 use super::record::{Record, digest_of};
 use super::selection::{Lists, missing_from};
 use super::wanted::{Wanted, WantedPart};
-use super::{Context, export, listed, recovery, refused};
+use super::{Context, export, listed, overwrite, recovery, refused};
 use crate::file::PipelineSpec;
 use crate::guided::names::Reservation;
 use crate::source::consequences::offer_clearing;
@@ -137,8 +137,10 @@ pub(super) async fn run(
             record.keys.entry(part.name.clone()).or_default().extend(part.keys.keys().cloned());
         }
     }
-    if plan.state != PlanState::Unchanged {
-        let mut run = Run { context, pipeline, changes: &changes, record: &mut record };
+    if plan.state == PlanState::Unchanged {
+        overwrite::remember(context, spec, &changes, &mut record).await?;
+    } else {
+        let mut run = Run { context, spec, pipeline, changes: &changes, record: &mut record };
         Box::pin(run.perform(&mut checked, effects)).await?;
         plan.state = PlanState::Applied;
     }
@@ -271,6 +273,7 @@ pub(super) fn complete(record: &mut Record, wanted: &Wanted<'_>, changes: &Chang
 /// The steps of one change.
 struct Run<'a> {
     context: Context<'a>,
+    spec: &'a PipelineSpec,
     pipeline: &'a Pipeline,
     changes: &'a Changes<'a>,
     record: &'a mut Record,
@@ -300,9 +303,11 @@ impl Run<'_> {
             .filter(|it| it.change.before.is_none() && it.wanted.kind != Kind::Stream);
         self.record.starting.extend(new.map(|it| it.wanted.part.name.clone()));
         self.record.starting.extend(pipeline.source.is_none().then(|| pipeline.name.clone()));
-        checked
-            .copies
-            .retain(|(index, _)| self.is_starting(&changes.destinations[*index].wanted.part.name));
+        let is_starting =
+            |index: usize| self.is_starting(&changes.destinations[index].wanted.part.name);
+        for (_, mut existing) in checked.copies.extract_if(.., |(index, _)| !is_starting(*index)) {
+            existing.use_consent().await?;
+        }
         for (_, copy) in &mut checked.copies {
             copy.before_creation(context.api).await?;
         }
@@ -342,6 +347,7 @@ impl Run<'_> {
         for (_, copy) in &mut checked.copies {
             copy.create(api, &source).await?;
         }
+        overwrite::remember(context, self.spec, changes, self.record).await?;
         if self.is_starting(name) {
             self.start(name).await?;
         }

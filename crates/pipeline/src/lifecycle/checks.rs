@@ -23,7 +23,7 @@ use super::names::{Catalog, Column, confirm};
 use super::overlap::refuse_overlap;
 use super::selection::Lists;
 use super::wanted::{CLASS, WEBHOOK_SECRET, WEBHOOK_URL, Wanted, WantedPart};
-use super::{Context, described, refused};
+use super::{Context, described, overwrite, refused};
 use crate::guided::catalog::Catalog as Offered;
 use crate::replicate::{Member, SharedSource};
 use crate::source::check_connector;
@@ -126,7 +126,8 @@ impl Checks<'_> {
 
     pub(super) fn located(&self, part: &WantedPart, error: CommandError) -> CommandError {
         let error = self.wanted.spec.locate(part.line_of(&error), error);
-        if error.code != REJECTED {
+        // A refusal of `overwrite: true` is already in the terms of a file.
+        if error.code != REJECTED || error.is_about("overwrite") {
             return error;
         }
         let members = ". In a pipeline file, --overwrite is overwrite: true, --tables is tables:, and --sink-set is settings:";
@@ -135,11 +136,7 @@ impl Checks<'_> {
     }
 
     pub(super) fn resolve(&self, settings: &Settings) -> Result<Settings> {
-        self.context.platform.resolve(settings).map_err(|problems| {
-            CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", listed(&problems))
-                .about_keys(problems.iter().map(|problem| problem.key.as_str()))
-                .remedy("correct the reference, or let the server read it")
-        })
+        resolve(self.context, settings)
     }
 
     /// Rejects a trail that an earlier connector has filled, because no destination may get that.
@@ -339,6 +336,8 @@ impl Checks<'_> {
             .collect();
         options.schema = wanted.spec.schema.filter(|_| is_new || members.contains(&"schema"));
         options.overwrite = wanted.spec.overwrite;
+        options.is_from_file = overwrite::is_from_file(self.wanted.spec, changes);
+        options.was_applied = overwrite::was_applied(self.pipeline, &wanted.part.name);
         options.detach = true;
         let removed = change.keys().into_iter().filter(|key| !change.after.contains_key(key));
         // The target compares the stored lists with the new ones, so those are emptied instead.
@@ -404,6 +403,14 @@ impl Checks<'_> {
         }
         Ok(member)
     }
+}
+
+pub(super) fn resolve(context: Context<'_>, settings: &Settings) -> Result<Settings> {
+    context.platform.resolve(settings).map_err(|problems| {
+        CommandError::unchanged(Exit::Refused, "CONFIG_INVALID", listed(&problems))
+            .about_keys(problems.iter().map(|problem| problem.key.as_str()))
+            .remedy("correct the reference, or let the server read it")
+    })
 }
 
 /// Replaces the remedy of a refused login, which names a command's variables.

@@ -13,6 +13,7 @@
 //! | `export` | the file that describes a stored pipeline |
 //! | `picker` | how a ticked or unticked name changes a file's lists |
 //!
+//! `overwrite` makes a target remember a file's consent.
 //! `checks` and `row_rules` ask the databases, and `apply`, `edit`, `delete`, `status`, `verify` and
 //! [`recovery`] are the operations.
 
@@ -27,6 +28,7 @@ mod effects;
 mod export;
 mod names;
 mod overlap;
+mod overwrite;
 mod picker;
 mod platform;
 mod record;

@@ -36,6 +36,9 @@ pub(super) struct Record {
     pub(super) known_keys: Keys,
     /// The connectors that an unfinished change has yet to start.
     pub(super) starting: BTreeSet<String>,
+    /// The sinks whose targets have recorded that the file's `overwrite: true` is used.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) overwrites: BTreeSet<String>,
     /// Whether an unfinished change has reconfigured the source, so that its trail has a history.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_source_changed: bool,
@@ -75,6 +78,7 @@ impl Default for Record {
             keys: Keys::new(),
             known_keys: Keys::new(),
             starting: BTreeSet::new(),
+            overwrites: BTreeSet::new(),
             is_source_changed: false,
             reads: BTreeSet::new(),
             approved: Vec::new(),

@@ -118,6 +118,11 @@ impl Member {
         self.target.before_creation(api, &mut self.draft).await
     }
 
+    /// Uses up the consent to overwrite on which the check has relied. The sink must exist.
+    pub(crate) async fn use_consent(&mut self) -> Result<(), CommandError> {
+        self.target.use_consent().await
+    }
+
     /// Creates the sink as stopped, and prepares its target. The source connector must exist with
     /// the configuration `source`.
     pub(crate) async fn create(
@@ -128,6 +133,7 @@ impl Member {
         self.draft.source_config = source.clone();
         self.draft.stored_source = Some(source.clone());
         let created = self.launch(api).create().await?;
+        self.use_consent().await?;
         if created.is_sink_new {
             self.target.prepare(api, &self.draft).await?;
         }

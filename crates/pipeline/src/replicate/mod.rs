@@ -259,6 +259,7 @@ impl Replication {
         let sink_password_key = self.target.password_key().unwrap_or_default();
         let launch = Launch { api, plan: &self.plan, draft: &self.draft, sink_password_key };
         let created = launch.create().await?;
+        self.target.use_consent().await.map_err(|error| launch.with_removal(error))?;
         if created.is_sink_new {
             self.target
                 .prepare(api, &self.draft)

@@ -19,6 +19,7 @@ use super::cutover::unlogged;
 use super::earlier_copy::{self, Differences, Pair};
 use super::folded_names;
 use super::obstacles::{self, Features, Obstacle, listed};
+use super::overwrite::OverwriteGuard;
 use super::replaced::{any_row, find_rows};
 
 /// The table in which the sink stores its position.
@@ -113,6 +114,7 @@ pub(super) async fn target(
     target: &mut Database,
     tables: &[Listed],
     setup: &Setup<'_>,
+    guard: &mut OverwriteGuard,
 ) -> Result<Checked, CommandError> {
     let names = target.target_names(source, setup.format).await?.folded(setup.folds_names);
     let all = source.tables().await?;
@@ -164,15 +166,18 @@ pub(super) async fn target(
         found.extend(folded_names::check(source, target, tables, &names).await?);
     }
     found.extend(features.unwritable());
-    let is_foreign = |copy: &&TableName| existing.contains(*copy) && !written.contains(*copy);
-    if !setup.may_overwrite {
-        let mut foreign = copies.keys().filter(is_foreign).collect();
-        // A table that returns to the sink's selection still has the sink's rows.
-        if !setup.earlier_narrowing.is_empty() {
-            remove_written(target, setup.sink, &mut foreign).await?;
-        }
-        found.extend(filled_tables(target, foreign, found.is_empty()).await?);
+
+    let mut joining = copies.keys().filter(|copy| !written.contains(*copy)).collect();
+    // A table that returns to the sink's selection still has the sink's rows.
+    if !setup.earlier_narrowing.is_empty() {
+        remove_written(target, setup.sink, &mut joining).await?;
     }
+    guard.check(target, &joining, &existing).await?;
+    if !setup.may_overwrite {
+        joining.retain(|copy| existing.contains(*copy));
+        found.extend(filled_tables(target, joining, found.is_empty()).await?);
+    }
+
     let mut checked = conclude(target, setup, &features, found).await?;
     if let Some(sink) = setup.new_sink.filter(|_| setup.may_overwrite && !setup.is_reversal) {
         let owners = all.iter().filter(|table| owners.contains(&table.name));

@@ -21,8 +21,8 @@ use serde_json::Value;
 
 use super::checks::{OFFSETS, root_of};
 use super::config::table_format;
-use super::cutover::marker::refuse_resumption;
 use super::evolution;
+use super::overwrite::refuse_resumption;
 use super::replaced::{Content, any_row, contents, delivers_all_rows, find_rows, is_set_aside};
 use crate::target::OMISSION;
 
@@ -336,7 +336,7 @@ impl TargetCheck for Copies<'_> {
     ) -> Result<TargetState, CommandError> {
         let sink = names.sink;
         let mut target = self.target.connect(api.operator(), STATEMENT_TIMEOUT).await?;
-        refuse_resumption(&mut target, sink).await?;
+        refuse_resumption(&mut target, self.target, sink).await?;
         let mut stored = own_rows(&mut target, sink, [OFFSETS, "topic, next_offset"]).await?;
         stored.retain(|row| row.first().is_some_and(|topic| self.sink_config["topics"] == *topic));
         let checkpoint = stored.first().and_then(|row| row.last()?.parse::<u64>().ok());

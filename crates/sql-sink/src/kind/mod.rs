@@ -6,6 +6,7 @@
 //! their commands. `config` reads a stored sink's settings, and `description` reports them.
 //! `stored` exports a sink, and removes its bookkeeping. `earlier_copy` compares the selection with
 //! a copy that a new sink overwrites, and `rules` keeps the record of what a pipeline hides.
+//! `overwrite` protects live databases and earlier copies.
 //! `definitions` and `access` compare what rows do not show, and `document` stores the source's earlier state.
 
 mod access;
@@ -21,6 +22,7 @@ mod evolution;
 mod folded_names;
 mod hidden_triggers;
 mod obstacles;
+mod overwrite;
 mod pg_dump;
 mod replaced;
 mod replication;
@@ -113,6 +115,14 @@ impl TargetKind for SqlKind {
 
     async fn forget(&self, sink: &str, resolved: &Settings) -> Result<bool, CommandError> {
         stored::forget(sink, resolved).await.map(|()| true)
+    }
+
+    async fn remember_overwrite(
+        &self,
+        sink: &str,
+        resolved: &Settings,
+    ) -> Result<(), CommandError> {
+        overwrite::remember(sink, resolved).await
     }
 
     async fn is_cut_over(&self, sink: &str, resolved: &Settings) -> Result<bool, CommandError> {

@@ -28,9 +28,9 @@ use super::config::{
     SINK_PASSWORD, SINK_URL, TABLE_FORMATS, sink_place, sink_settings, table_format,
 };
 use super::copies::Copies;
-use super::cutover::marker::{self, refuse_resumption};
 use super::cutover::{SqlCutover, unlogged_names};
 use super::evolution::{self, Evolution};
+use super::overwrite::{self, OverwriteGuard, refuse_resumption};
 use super::schema::{self, Schema};
 use super::verifier::UrlVerifier;
 use super::{access, checks, obstacles, unlisted};
@@ -59,6 +59,8 @@ pub(super) struct SqlTarget {
     is_source_new: bool,
     /// The sink's own selection, as of the last step that needed it.
     narrowing: Narrowing,
+    /// The guard that has admitted the sink, until its consent is used.
+    guard: Option<OverwriteGuard>,
 }
 
 impl SqlTarget {
@@ -74,6 +76,7 @@ impl SqlTarget {
             observed: None,
             is_source_new: false,
             narrowing: Narrowing::default(),
+            guard: None,
         }
     }
 
@@ -291,6 +294,14 @@ impl Target for SqlTarget {
         }
     }
 
+    async fn allow_overwrite(
+        &mut self,
+        operator: &dyn Operator,
+        code: Option<&str>,
+    ) -> Result<(), CommandError> {
+        Box::pin(overwrite::allow(operator, &mut self.endpoint, code)).await
+    }
+
     async fn source_settings(
         &mut self,
         api: &dyn Server,
@@ -335,9 +346,8 @@ impl Target for SqlTarget {
             checks::no_cycle(&connectors, source, &self.endpoint)?;
         }
         let mut target = self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await?;
-        if draft.stored_sink.is_some() {
-            refuse_resumption(&mut target, &draft.sink).await?;
-        }
+        let mut guard =
+            OverwriteGuard::open(api, &mut target, &self.endpoint, &self.label(), draft).await?;
         self.may_bypass_links = schema::may_bypass_links(&mut target).await;
         let source = draft.select_tables(api).await?;
         access::check_role_map(api.operator(), draft, &mut target).await?;
@@ -367,10 +377,11 @@ impl Target for SqlTarget {
         let checked = match source {
             Some(mut source) => {
                 let tables = draft.tables.as_deref().unwrap_or_default();
-                checks::target(&mut source, &mut target, tables, &setup).await?
+                checks::target(&mut source, &mut target, tables, &setup, &mut guard).await?
             }
-            None => unlisted::target(&mut target, &setup, &selection).await?,
+            None => unlisted::target(&mut target, &setup, &selection, &mut guard).await?,
         };
+        self.guard = Some(guard);
         self.needed_settings = Some(checked.sink_settings);
         draft.missing_from_copy = checked.earlier_copy.missing;
         if !checked.earlier_copy.orphans.is_empty() {
@@ -419,7 +430,9 @@ impl Target for SqlTarget {
         let is_examined = self.needed_settings.is_some();
         if draft.options.until_caught_up && !is_examined {
             match self.endpoint.connect(api.operator(), STATEMENT_TIMEOUT).await {
-                Ok(mut target) => refuse_resumption(&mut target, &draft.sink).await?,
+                Ok(mut target) => {
+                    refuse_resumption(&mut target, &self.endpoint, &draft.sink).await?
+                }
                 Err(error) if schema::is_copied(&draft.sink_config) => return Err(error),
                 // Only the schema copy needs the operator to have a login.
                 Err(_) => {}
@@ -441,9 +454,6 @@ impl Target for SqlTarget {
             self.routine_source =
                 draft.source.as_ref().filter(has_routines).map(|it| it.address().clone());
         }
-        if draft.stored_sink.is_none() {
-            marker::forget(&self.endpoint, &draft.sink).await;
-        }
         // A failure of pg_dump must leave nothing behind.
         if let Some(schema) = &self.schema
             && (draft.stored_sink.is_none() || draft.options.schema.is_some())
@@ -451,6 +461,13 @@ impl Target for SqlTarget {
             self.copier = Some(schema.copier(api.operator()).await?);
         }
         Ok(())
+    }
+
+    async fn use_consent(&mut self) -> Result<(), CommandError> {
+        match self.guard.take() {
+            Some(guard) => Box::pin(guard.record()).await,
+            None => Ok(()),
+        }
     }
 
     async fn prepare(&mut self, api: &dyn Server, draft: &Draft) -> Result<(), CommandError> {

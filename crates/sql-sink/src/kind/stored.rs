@@ -11,6 +11,7 @@ use super::checks::OFFSETS;
 use super::config::{SINK_URL, target_settings};
 use super::cutover::marker;
 use super::schema::{LEVEL, SOURCE, SOURCE_PASSWORD, SOURCE_URL};
+use crate::protection::statements;
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys};
 
 const USER: &str = "connection.username";
@@ -46,8 +47,8 @@ pub(super) async fn is_cut_over(sink: &str, resolved: &Settings) -> Result<bool,
     marker::has_stopped(&mut target, sink).await
 }
 
-/// Deletes a sink's rows from the bookkeeping tables, apart from the marker of a cut-over. Drops the
-/// tables if that leaves all of them empty.
+/// Deletes a sink's rows from the bookkeeping tables, apart from those that protect the target
+/// from an overwrite. Drops the tables if that leaves all of them empty.
 pub(super) async fn forget(sink: &str, resolved: &Settings) -> Result<(), CommandError> {
     forget_at(sink, &address_of(resolved)?).await
 }
@@ -72,20 +73,16 @@ pub(super) async fn forget_at(sink: &str, address: &Address) -> Result<(), Comma
         }
     }
     let deletions = [
-        (OFFSETS, format!("DELETE FROM {OFFSETS} WHERE connector = {name}")),
-        (SNAPSHOT_KEYS, SnapshotKeys::discard_all(sink)),
-        (
-            TABLES,
-            format!(
-                "DELETE FROM {TABLES} WHERE connector = {name} AND target_table <> {}",
-                marker::ROW
-            ),
-        ),
+        (OFFSETS, vec![format!("DELETE FROM {OFFSETS} WHERE connector = {name}")]),
+        (SNAPSHOT_KEYS, vec![SnapshotKeys::discard_all(sink)]),
+        (TABLES, statements::removal(reader.engine, &name).to_vec()),
     ];
     let (mut existing, mut is_used) = (Vec::new(), false);
-    for (table, deletion) in deletions {
+    for (table, removal) in deletions {
         if has_table(&mut reader, table).await? {
-            writer.rows(&deletion).await?;
+            for statement in removal {
+                writer.rows(&statement).await?;
+            }
             // The keys of partitions' value lists name no sink, and mean nothing without one.
             is_used |= table != SNAPSHOT_KEYS
                 && !writer.rows(&format!("SELECT 1 FROM {table} LIMIT 1")).await?.is_empty();

@@ -12,6 +12,7 @@ use super::checks::{Checked, OFFSETS, Setup, conclude, filled_tables, missing_pr
 use super::copies::remove_written;
 use super::earlier_copy::Differences;
 use super::obstacles::{Features, Obstacle};
+use super::overwrite::OverwriteGuard;
 
 /// The pipeline settings that determine which target tables the sink might write.
 pub(super) struct Selection<'a> {
@@ -28,6 +29,7 @@ pub(super) async fn target(
     target: &mut Database,
     setup: &Setup<'_>,
     selection: &Selection<'_>,
+    guard: &mut OverwriteGuard,
 ) -> Result<Checked, CommandError> {
     let schema = match target.engine {
         Engine::Postgres => target.value("SELECT current_schema()").await?,
@@ -55,10 +57,14 @@ pub(super) async fn target(
     let features = Features::read(target, &wanted.iter().map(|(name, _)| *name).collect()).await?;
     let mut found = Vec::from_iter(missing_privileges(target, wanted.into_iter(), setup).await?);
     found.extend(features.unwritable());
-    if !setup.may_overwrite && !selection.is_unchanged {
-        if setup.earlier.is_some() {
-            remove_written(target, setup.sink, &mut copies).await?;
-        }
+
+    if selection.is_unchanged {
+        copies.clear();
+    } else if setup.earlier.is_some() {
+        remove_written(target, setup.sink, &mut copies).await?;
+    }
+    guard.check(target, &copies, &existing.iter().cloned().collect()).await?;
+    if !setup.may_overwrite {
         let filled = filled_tables(target, copies, found.is_empty()).await?;
         found.extend(filled.map(|obstacle| Obstacle {
             what: format!("{} if the source has a table of that name", obstacle.what),

@@ -13,7 +13,7 @@ use crate::record::TableName;
 use crate::sql::{SNAPSHOT_KEYS, SnapshotKeys, Statement, literal};
 use crate::types::Engine;
 
-const OFFSETS: &str = "highwater_offsets";
+pub(super) const OFFSETS: &str = "highwater_offsets";
 pub(super) const TABLES: &str = "highwater_tables";
 
 /// The name and column definitions of each of the sink's bookkeeping tables. `{text}` stands for

@@ -1,39 +1,93 @@
 //! Keeps the sink from writing to a target that `highwater cutover` has released to applications.
 //!
-//! That command records its phase as JSON, in the row of `highwater_tables` named `=cutover`.
+//! The decisions are in [`crate::protection`].
 
-use serde_json::Value;
+use std::time::SystemTime;
 
 use highwater_connector::remedy::RESTART;
+use highwater_control::kind::CUTOVER_REFUSED;
+use highwater_control::text::shell_word;
 
 use super::Target;
-use super::checkpoint::TABLES;
-use crate::error::{Result, stop};
-use crate::sql::literal;
-
-/// The phases of a cut-over in which the sink must not write.
-const RELEASED: [&str; 4] = ["stopped", "reopened", "done", "removing"];
+use super::checkpoint::OFFSETS;
+use crate::error::{Result, SinkError, stop};
+use crate::protection::statements::{self, ListedSinks};
+use crate::protection::{OwnCutover, Protection};
+use crate::sql::{Statement, literal};
 
 impl Target {
-    /// Fails if a cut-over has permanently stopped this connector.
+    /// Returns the schema of the sink's own tables.
+    pub(crate) async fn default_schema(&mut self) -> Result<String> {
+        let sql = statements::default_schema_query(self.engine());
+        Ok(self.query(sql).await?.concat().concat())
+    }
+
+    /// Reads the cut-overs that are recorded in a schema.
+    pub(crate) async fn protection(&mut self, schema: &str) -> Result<Protection> {
+        let engine = self.engine();
+        let mut rows = self.query(&statements::existence_query(engine, &literal(schema))).await?;
+        if !rows.is_empty() {
+            rows =
+                self.query(&statements::rows_query(engine, schema, ListedSinks::CutOver)).await?;
+        }
+        Ok(Protection::parse(engine, schema, rows))
+    }
+
+    /// Fails if a cut-over has permanently stopped this connector. Call it before the first claim.
     ///
     /// While `highwater cutover --apply-changes` runs, returns the offset of the first record that
     /// the sink must not apply.
-    pub(crate) async fn refuse_live_target(&mut self) -> Result<Option<i64>> {
-        let row = format!("target_table = '=cutover' AND connector = {}", literal(&self.connector));
-        let stored = self.query(&format!("SELECT source_name FROM {TABLES} WHERE {row}")).await?;
-        let marker: Value = serde_json::from_str(&stored.concat().concat()).unwrap_or_default();
-        if !RELEASED.iter().any(|phase| marker["phase"] == *phase) {
-            return Ok(marker["until"].as_i64().filter(|_| marker["phase"] == "applying"));
+    pub(crate) async fn refuse_live_target(&mut self, has_new_topic: bool) -> Result<Option<i64>> {
+        let sink = self.connector.clone();
+        let schema = self.default_schema().await?;
+        let protection = self.protection(&schema).await?;
+
+        match protection.own_cutover(&sink) {
+            OwnCutover::Applying(until) if !has_new_topic => return Ok(Some(until)),
+            OwnCutover::None if protection.lacks_exemption_row(&sink) => {
+                let sql = format!("SELECT 1 FROM {OFFSETS} WHERE connector = {}", literal(&sink));
+                let has_run = !self.query(&sql).await?.is_empty();
+                self.execute(protection.first_exemption(&sink, has_run)).await?;
+            }
+            OwnCutover::None => {}
+            _ => {
+                let what = "a cut-over has stopped this connector, so applications may be using the target";
+                let advice = "run highwater cutover with --finish or --apply-changes";
+                self.use_grant(&protection, what, advice).await?;
+            }
         }
-        Err(stop(
-            "CUTOVER_REFUSED",
-            "a cut-over has stopped this connector, so applications may be using the target",
-            format!(
-                "run highwater cutover with --finish or --apply-changes; or, to let the source \
-                 overwrite the target again, run DELETE FROM {TABLES} WHERE {row} in the target, \
-                 and then {RESTART}"
-            ),
-        ))
+        Ok(None)
     }
+
+    /// Exempts this sink from a schema's cut-overs if an operator has allowed that. Otherwise fails
+    /// with the cause `what`. `advice` is the remedy that keeps the target's rows.
+    pub(crate) async fn use_grant(
+        &mut self,
+        protection: &Protection,
+        what: &str,
+        advice: &str,
+    ) -> Result<()> {
+        if !protection.has_grant(SystemTime::now()) {
+            return Err(live_target(protection, what, advice));
+        }
+        tracing::warn!(
+            connector = self.connector,
+            "an operator allows an overwrite, although {what}"
+        );
+        self.run_all(protection.use_of_grant(&self.connector)).await
+    }
+
+    pub(crate) async fn run_all(&mut self, statements: Vec<String>) -> Result<()> {
+        let statements: Vec<_> = statements.into_iter().map(Statement::from).collect();
+        self.run(&statements).await.map(drop)
+    }
+}
+
+fn live_target(protection: &Protection, what: &str, advice: &str) -> SinkError {
+    let remedy = format!(
+        "{advice}; or, to let the source replace the applications' rows, run highwater allow-overwrite \
+         TARGET_URL --confirm {}, and then {RESTART}",
+        shell_word(&protection.confirmation_code())
+    );
+    stop(CUTOVER_REFUSED, what, remedy)
 }

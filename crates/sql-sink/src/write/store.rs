@@ -98,7 +98,6 @@ impl Store for SqlStore {
             Some(target) => target,
             None => Target::connect(&self.settings).await?,
         };
-        let end_offset = target.refuse_live_target().await?;
         // A claim ends the owner's session, so a replaced server must find out before its first one.
         let mut previews = Vec::new();
         for partition in partitions {
@@ -107,6 +106,9 @@ impl Store for SqlStore {
                 None => None,
             });
         }
+        let has_new_topic = previews.iter().flatten().any(|preview| preview.is_recreated);
+        let end_offset = target.refuse_live_target(has_new_topic).await?;
+
         let mut checkpoints = Checkpoints::new();
         let mut recreated = Vec::new();
         for (partition, preview) in partitions.iter().zip(previews) {

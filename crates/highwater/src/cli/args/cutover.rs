@@ -1,4 +1,4 @@
-//! The arguments of `highwater cutover`.
+//! The arguments of `highwater cutover` and `highwater allow-overwrite`.
 
 use std::time::Duration;
 
@@ -55,4 +55,16 @@ pub(crate) struct CutoverArguments {
     pub(crate) statement_timeout: Duration,
     #[command(flatten)]
     pub(crate) foreground: ForegroundArguments,
+}
+
+/// The arguments of `highwater allow-overwrite`.
+#[derive(Debug, Args)]
+#[command(after_help = PASSWORDS)]
+pub(crate) struct AllowOverwriteArguments {
+    /// The PostgreSQL, MySQL or MariaDB database whose rows may be replaced.
+    #[arg(value_name = "TARGET_URL")]
+    pub(crate) target: String,
+    /// The code that the refusal has printed, or that this command prints without it. It is valid once.
+    #[arg(long, value_name = "CODE")]
+    pub(crate) confirm: Option<String>,
 }

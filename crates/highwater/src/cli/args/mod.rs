@@ -24,7 +24,7 @@ use jiff::{Span, SpanRelativeTo};
 use crate::output::Output;
 use crate::settings::ServerFlags;
 use capture::CaptureArguments;
-use cutover::CutoverArguments;
+use cutover::{AllowOverwriteArguments, CutoverArguments};
 use delivery::{DeadLettersCommand, WebhookCommand};
 use history::HistoryArguments;
 use login::LoginArguments;
@@ -124,6 +124,11 @@ pub(crate) enum Command {
     /// Stop the writes to the source first. Waits for the target, sets sequences, copies large objects, checks
     /// foreign keys, refreshes statistics and verifies. Run it again after an interruption.
     Cutover(CutoverArguments),
+    /// Let one pipeline replace the rows of a database that was cut over or copied before.
+    ///
+    /// No file, restart or --overwrite replaces the rows of a database that was cut over, and a file overwrites
+    /// a table only once. This consent covers one pipeline that starts within an hour. Needs no server.
+    AllowOverwrite(AllowOverwriteArguments),
     /// Run a pipeline file in the foreground, with a server of its own.
     ///
     /// The server may use exactly the variables, paths and URLs that the file names. After a restart, a change

@@ -108,6 +108,7 @@ pub(crate) struct ReplicateArguments {
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Accept target tables that already have rows. The sink replaces them with the source's rows.
+    /// A database that was cut over also needs highwater allow-overwrite.
     #[arg(long)]
     pub(crate) overwrite: bool,
     /// Set the pipeline up again after a lost data folder, or recover it as `pipeline recover` does.

@@ -3,6 +3,7 @@
 //! `foreground` starts a server if none runs. `follow` prints a capture's changes, and `progress`
 //! prints a replication's state. `plans` prints a plan, and asks for consent.
 
+pub(super) mod allow_overwrite;
 pub(super) mod capture;
 pub(super) mod cutover;
 mod follow;

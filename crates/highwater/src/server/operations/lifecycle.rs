@@ -135,7 +135,7 @@ pub(super) async fn supervise_recoveries(caller: &Caller) -> std::convert::Infal
     recovery::supervise(context, || worker.leads().then(has_work)).await
 }
 
-fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, CommandError> {
+pub(super) fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, CommandError> {
     serde_json::from_slice(body).map_err(|error| {
         // The parser's own message can quote a value, which may be a password.
         let what =
@@ -209,7 +209,7 @@ async fn perform_and<T: Send + 'static>(
     operations.run(run).await.flatten()
 }
 
-fn respond(result: Result<impl Serialize, CommandError>) -> Response {
+pub(super) fn respond(result: Result<impl Serialize, CommandError>) -> Response {
     result.map_or_else(|error| refusal(&error), |answer| Json(answer).into_response())
 }
 

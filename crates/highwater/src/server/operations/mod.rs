@@ -4,6 +4,7 @@
 
 pub(super) mod audit;
 mod caller;
+mod cutovers;
 mod folder;
 mod lifecycle;
 mod pipelines;
@@ -75,7 +76,8 @@ impl Operations {
 
     pub(super) fn router(self: &Arc<Self>) -> Router {
         // One server makes all changes to whole pipelines, so that two cannot interleave.
-        let lifecycle = self.worker.forward_to_leader(lifecycle::routes());
+        let lifecycle =
+            self.worker.forward_to_leader(lifecycle::routes().merge(cutovers::routes()));
         pipelines::routes().merge(lifecycle).merge(verify::routes()).with_state(Arc::clone(self))
     }
 

@@ -17,6 +17,7 @@ use highwater_worker::{ConnectorSummary, ResolvedSettings};
 use serde_json::Value;
 
 use super::caller::Caller;
+use super::cutovers::RECORD_PREFIX;
 
 /// This server, as one caller may see it.
 pub(super) struct LocalPlatform<'a> {
@@ -67,7 +68,7 @@ impl Platform for LocalPlatform<'_> {
 
     fn records(&self) -> BTreeMap<String, Value> {
         let mut records = self.caller.operations.worker.pipeline_records();
-        records.retain(|name, _| self.shows(name));
+        records.retain(|name, _| !name.starts_with(RECORD_PREFIX) && self.shows(name));
         records
     }
 

@@ -1,16 +1,17 @@
 //! Stores the progress of a cut-over in the target database, as one row of the sink's bookkeeping
 //! table `highwater_tables`.
 
+use highwater_connector::Generation;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::CommandError;
-use highwater_control::kind::{Marker, Phase, refused};
+use highwater_control::kind::{Marker, Phase};
 use highwater_verify::{Cause, Database, Engine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The `target_table` value, as a SQL literal, of the row in `highwater_tables` that stores the
 /// cut-over's progress. The sink reads the phase there, and refuses to write to a live target.
-pub(crate) const ROW: &str = "'=cutover'";
+const ROW: &str = "'=cutover'";
 
 /// Reads the stored cut-over state of every pipeline that writes to the `target` database.
 pub(super) async fn read_all(target: &mut Database) -> Result<Vec<Marker>, CommandError> {
@@ -35,8 +36,18 @@ pub(super) async fn read_rows<T: DeserializeOwned>(
     Ok(rows.iter().flatten().filter_map(|json| serde_json::from_str(json).ok()).collect())
 }
 
+/// A marker as it is stored.
+#[derive(Serialize)]
+struct IdentifiedMarker<'a> {
+    #[serde(flatten)]
+    marker: &'a Marker,
+    /// Tells two equal cut-overs apart, so that consent to overwrite the first does not cover the second.
+    id: String,
+}
+
 pub(super) async fn store(marker: &Marker, target: &Endpoint) -> Result<(), CommandError> {
-    store_row(target, ROW, &marker.sink, marker).await
+    let identified = IdentifiedMarker { marker, id: Generation::mint().to_string() };
+    store_row(target, ROW, &marker.sink, &identified).await
 }
 
 /// Stores JSON in a sink's row of `highwater_tables`. `row` is its name, as an SQL literal.
@@ -75,27 +86,6 @@ pub(crate) async fn has_stopped(target: &mut Database, sink: &str) -> Result<boo
     Ok(read_all(target).await?.iter().any(|marker| marker.sink == sink && marker.is_final()))
 }
 
-/// Fails if a cut-over has stopped `sink`. Such a sink must not be resumed, because applications
-/// may already be writing to the target database.
-pub(crate) async fn refuse_resumption(
-    target: &mut Database,
-    sink: &str,
-) -> Result<(), CommandError> {
-    if !has_stopped(target, sink).await? {
-        return Ok(());
-    }
-    Err(refused(
-        &format!(
-            "a cut-over has stopped connector {sink}, so applications may be using the target"
-        ),
-        format!(
-            "to remove the pipeline, run highwater cutover with --finish; to let the source overwrite the \
-             target again, run this SQL in the target, and then this command again\n    {};",
-            deletion(target.engine, ROW, sink)
-        ),
-    ))
-}
-
 /// Returns the SQL statement that deletes one of a sink's rows.
 pub(super) fn deletion(engine: Engine, row: &str, sink: &str) -> String {
     let sink = engine.literal(sink);
@@ -111,10 +101,4 @@ pub(crate) async fn is_released(target: &mut Database, source: &str, sink: Optio
             && sink.is_none_or(|sink| marker.sink == sink)
     };
     read_all(target).await.is_ok_and(|markers| markers.iter().any(is_wanted))
-}
-
-/// Removes the record of an earlier pipeline's cut-over, before a new sink takes that pipeline's name.
-pub(crate) async fn forget(target: &Endpoint, sink: &str) {
-    // If a record remains, the sink stops with an error that says how to delete it.
-    let _ = remove(target, sink).await;
 }
