@@ -5,6 +5,7 @@
 //! `reader` decodes records while `writer` applies the previous batch. `tables` finds or
 //! creates each record's target table. `evolution`, `copies` and `merging` use a source table's ids
 //! to track it through schema changes. `removal` guards the rows that no source change deletes.
+//! `live_tables` protects the tables that were cut over.
 //!
 //! Any failure stops the writer. The next writer starts from the checkpoints.
 
@@ -17,6 +18,7 @@ mod defaults;
 mod direct;
 mod evolution;
 mod key_change;
+mod live_tables;
 mod lookahead;
 mod merging;
 mod missed;

@@ -9,6 +9,7 @@ use highwater_connector::remedy;
 
 use super::apply::Applier;
 use super::evolution::{Mode, Placement};
+use super::live_tables::ProtectionCache;
 use crate::error::{Result, code, retry, stop};
 use crate::evolve::{Mapping, Planner};
 use crate::record::{Action, Change, Shape, TableName};
@@ -33,6 +34,7 @@ pub(super) struct Tables {
     /// Whether a transaction has committed since a target table's definition was cached. Another
     /// session may then have altered the table.
     pub(super) may_be_outdated: bool,
+    pub(super) protections: ProtectionCache,
 }
 
 impl Tables {
@@ -91,6 +93,7 @@ impl Applier {
             }
             _ => check_names(engine, &change.shape)?,
         }
+        self.refuse_moved_tables(&change.shape).await?;
         let (wanted, shape, mut mapping) = match self.place(change, mode).await? {
             Placement::Due => return Ok(Destination::Due),
             Placement::Nowhere => return Ok(Destination::Nowhere),
@@ -175,9 +178,10 @@ impl Applier {
         Ok(self.tables.described.get(name).cloned())
     }
 
-    /// Fails if an existing target table is the source table itself. Returns true if the table is
-    /// safe to write, and false if that cannot be decided until a record with row data arrives.
+    /// Fails if an existing target table is live, or is the source table itself. Returns true if it
+    /// is safe to write, and false if that cannot be decided until a record with row data arrives.
     pub(super) async fn may_write(&mut self, shape: &Shape, action: &Action) -> Result<bool> {
+        self.refuse_live_rows(shape).await?;
         let (target, name) = (&mut self.target, &shape.table);
         let Some(source) = shape.provenance.as_ref().filter(|_| self.settings.checks_source) else {
             return Ok(true);
