@@ -56,6 +56,11 @@ class CutoverTest(ReplicateTest):
         self.assertNotIn(PASSWORD, printed)
         return printed
 
+    def allow(self, printed: str, exit_code: int = 0) -> str:
+        """Runs the `highwater allow-overwrite` that a refusal has printed."""
+        [command] = re.findall(r"^ +(highwater allow-overwrite .*)", printed, re.MULTILINE)
+        return self.shell(f"HIGHWATER_TARGET_PASSWORD={PASSWORD} {command}", exit_code)
+
     def notes(self, source: Schema, target: Schema, flags: str = "") -> list[str]:
         report = json.loads(self.command("verify", source, target, f"--recheck 0s --json {flags}"))
         return [f"{note['kind']}: {note['what']}" for note in report["notes"]]

@@ -129,21 +129,21 @@ class LiveTarget(CutoverTest):
     def test_an_abandoned_cutover_starts_from_the_beginning(self) -> None:
         source, target = self.live()
         refusal = self.resume_in_vain(source)
-        [(sql, restart)] = re.findall(r"run (DELETE .*) in the target, and then (highwater connector \w+ \S+)", refusal)
-        target.run(sql)
-        self.shell(restart)
+        [(allow, restart)] = re.findall(r"run (highwater allow.*), and then (highwater connector \w+ \S+)", refusal)
+        self.shell(f"{allow.replace('TARGET_URL', target.url())} && {restart}")
         self.command("cutover", source, target, "", 1)
         target.run("DELETE FROM orders WHERE id = 100")
         self.command("cutover", source, target)
-        target.run(statements(self.replicate(source, target, exit_code=3)) + "INSERT INTO orders VALUES (100, 1)")
+        self.allow(self.replicate(source, target, exit_code=3))
+        target.run("INSERT INTO orders VALUES (100, 1)")
         self.replicate(source, target)
         self.assertIn("highwater snapshot", self.command("cutover", source, target, "", 1))
         self.assertEqual(self.sink_state(source), "RUNNING")
 
-    def test_a_new_pipeline_does_not_inherit_the_cutover(self) -> None:
+    def test_a_new_pipeline_with_consent_does_not_inherit_the_cutover(self) -> None:
         source, target = self.live()
         self.shell(f"highwater connector delete {source.name}-sink")
-        self.replicate(source, target, exit_code=3)
+        self.allow(self.replicate(source, target, "--until-caught-up --overwrite", 3))
         self.replicate(source, target, "--until-caught-up --overwrite")
         target.run("UPDATE orders SET customer = NULL")
         self.assertIn("highwater snapshot", self.command("cutover", source, target, "", 1))
