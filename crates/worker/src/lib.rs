@@ -94,6 +94,12 @@ pub use trails::metrics::describe_metrics;
 pub use trails::retention::TrailReaders;
 pub use worker::{Worker, WorkerError};
 
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::pipeline_support::{deleted_sink_offset, topic_creators};
+}
+
 /// The former name of [`ValidationPool`].
 pub type Checks = ValidationPool;
 

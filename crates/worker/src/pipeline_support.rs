@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use highwater_connector::{Finding, Problem};
+use highwater_kafka::KafkaError;
 use serde_json::Value;
 
 use crate::Worker;
@@ -109,4 +110,21 @@ impl Worker {
     pub fn report_pipeline_files(&self, findings: Vec<Finding>) {
         self.herder.folder.set_pipeline_findings(findings);
     }
+}
+
+/// Returns the connector that created each topic, by the topic's id.
+pub fn topic_creators(worker: &Worker) -> BTreeMap<String, String> {
+    worker.herder.shared.active_topics.created.creators()
+}
+
+/// Returns the offset in a trail that a sink's consumer group had when the sink was deleted.
+///
+/// # Errors
+/// The offsets topic cannot be read.
+pub async fn deleted_sink_offset(
+    worker: &Worker,
+    group: &str,
+    trail: &str,
+) -> Result<Option<i64>, KafkaError> {
+    Box::pin(worker.herder.shared.offsets.deleted_sink_offset(group, trail)).await
 }

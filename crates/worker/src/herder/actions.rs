@@ -163,7 +163,8 @@ impl Herder {
         (is_stopped, who): (bool, Option<String>),
     ) -> Result<Value, Refusal> {
         // The topics do not exist yet if the connector has never run.
-        let made = topics::ensure_connector(&self.shared.cluster.admin, pipeline).await;
+        let created = &self.shared.active_topics.created;
+        let made = topics::ensure_connector(&self.shared.cluster.admin, pipeline, created).await;
         made.map_err(Refusal::Source)?;
         for write in writes {
             self.write_ordered(pipeline, write, who.clone()).await?;

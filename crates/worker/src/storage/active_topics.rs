@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::clients::Cluster;
+use super::created_topics::CreatedTopics;
 use super::record::{journal, record};
 use crate::config::{TopicTracking, WorkerConfig};
 
@@ -28,7 +29,9 @@ pub(crate) struct ActiveTopics {
     status_topic: String,
     /// The tracking mode. With `Off`, nothing is recorded.
     tracking: TopicTracking,
-    journal: Journal,
+    journal: Arc<Journal>,
+    /// The topics that connectors have created. They are recorded in every tracking mode.
+    pub(crate) created: CreatedTopics,
     known: Mutex<Known>,
     /// A counter that increases whenever an active topic is removed. When it changes, tasks report
     /// their topics again.
@@ -39,12 +42,16 @@ impl ActiveTopics {
     /// Creates an empty tracker, which [`Self::apply`] fills.
     pub(crate) fn new(cluster: &Cluster, config: &WorkerConfig) -> Self {
         let (status_topic, tracking) = (config.status_topic.clone(), config.topic_tracking);
-        let (journal, known) = (journal(cluster), Mutex::default());
-        Self { status_topic, tracking, journal, known, resets: AtomicU64::new(0) }
+        let journal = Arc::new(journal(cluster));
+        let created =
+            CreatedTopics::new(status_topic.clone(), cluster.admin.clone(), Arc::clone(&journal));
+        let known = Mutex::default();
+        Self { status_topic, tracking, journal, created, known, resets: AtomicU64::new(0) }
     }
 
     /// Applies one record of the status topic, from any worker.
     pub(crate) fn apply(&self, key: Option<&[u8]>, used: bool) {
+        self.created.apply(key, used);
         if apply(&mut self.known.lock(), key, used) == Applied::Forgotten {
             self.resets.fetch_add(1, Ordering::Relaxed);
         }
@@ -102,9 +109,13 @@ impl ActiveTopics {
         Ok(())
     }
 
-    /// Calls [`Self::reset`] for a deleted connector, and logs any error.
+    /// Removes the active and created topics of a deleted connector, and logs any error.
     pub(crate) async fn forget(&self, connector: &str) {
-        if let Err(error) = self.reset(connector).await {
+        let removed = async {
+            self.reset(connector).await?;
+            self.created.forget(connector).await
+        };
+        if let Err(error) = removed.await {
             tracing::warn!(%error, "the active topics of a deleted connector could not be removed from the log");
         }
     }
@@ -126,6 +137,11 @@ impl UsedTopics {
     /// Returns true if the topics were reset since the last [`Self::note`].
     pub(crate) fn is_reset(&self) -> bool {
         self.resets != self.all.resets.load(Ordering::Relaxed)
+    }
+
+    /// Records that the task has created a topic.
+    pub(crate) async fn note_creation(&self, topic: &str) {
+        self.all.created.note(&self.connector, topic).await;
     }
 
     /// Records that the task uses a topic. Cheap if the topic is already known. Returns true if the

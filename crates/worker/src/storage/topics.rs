@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, ErrorKind, Retention, Routing, Writers};
+use highwater_connector::{ConnectorError, ErrorKind, Retention, Routing, SideTopic, Writers};
 use highwater_kafka::{Admin, ErrorCode, KafkaError, NewTopic};
 
 use super::clients::log_error;
+use super::created_topics::CreatedTopics;
 use crate::config::{REQUEST_OVERHEAD, TopicSettings};
 use crate::plan::SourcePipeline;
 
@@ -37,29 +38,37 @@ pub(crate) async fn ensure_internal(admin: &Admin, name: &str) -> Result<bool, K
 pub(crate) async fn ensure_connector(
     admin: &Admin,
     pipeline: &SourcePipeline,
+    created: &CreatedTopics,
 ) -> Result<(), ConnectorError> {
+    let connector = &*pipeline.name;
     if let Routing::Trail(trail) = &pipeline.topics.routing {
-        ensure_trail(admin, trail, pipeline).await?;
+        if create_trail(admin, trail, pipeline).await? {
+            created.note(connector, trail).await;
+        }
+        check(admin, trail, Use::Trail).await?;
     }
-    if let Some(schema) = pipeline.topics.schema.as_deref() {
-        ensure_beside(admin, schema, Retention::Newest, Some(&pipeline.name)).await?;
-    }
-    for side in &pipeline.topics.side {
-        let owner = (side.writers == Writers::Connector).then_some(&*pipeline.name);
-        ensure_beside(admin, &side.name, side.keeps, owner).await?;
+
+    let schema = pipeline.topics.schema.clone().map(|name| SideTopic {
+        name,
+        keeps: Retention::Newest,
+        writers: Writers::Connector,
+    });
+    for side in schema.iter().chain(&pipeline.topics.side) {
+        ensure_beside(admin, side, connector, created).await?;
     }
     Ok(())
 }
 
-/// Creates a source's schema topic or auxiliary topic, or validates the topic if it exists. If
-/// `owner` is set, only that owner may write to the topic.
+/// Creates a source's schema topic or auxiliary topic, or validates the topic if it exists.
 async fn ensure_beside(
     admin: &Admin,
-    name: &str,
-    keeps: Retention,
-    owner: Option<&str>,
+    side: &SideTopic,
+    connector: &str,
+    created: &CreatedTopics,
 ) -> Result<(), ConnectorError> {
-    let retention = match keeps {
+    let name = side.name.as_str();
+    let owner = (side.writers == Writers::Connector).then_some(connector);
+    let retention = match side.keeps {
         Retention::Newest => None,
         Retention::For(time) => Some(time.as_millis().to_string()),
     };
@@ -68,7 +77,10 @@ async fn ensure_beside(
         Some(retention) => &[("cleanup.policy", "delete"), ("retention.ms", retention)],
     };
     let configs = [policy, owner.map(|owner| (OWNER, owner)).as_slice()].concat();
-    create(admin, name, &configs).await.map_err(|error| log_error(&error))?;
+    if create(admin, name, &configs).await.map_err(|error| log_error(&error))? {
+        created.note(connector, name).await;
+    }
+
     let purpose = match (retention, owner) {
         (None, _) => Use::State,
         (_, None) => Use::Inbox,
@@ -77,11 +89,12 @@ async fn ensure_beside(
     check(admin, name, purpose).await
 }
 
-async fn ensure_trail(
+/// Creates a trail. Returns true if it did not exist.
+async fn create_trail(
     admin: &Admin,
     trail: &str,
     pipeline: &SourcePipeline,
-) -> Result<(), ConnectorError> {
+) -> Result<bool, ConnectorError> {
     let max_bytes =
         pipeline.settings.sending.max_record_bytes.saturating_add(REQUEST_OVERHEAD).to_string();
     let configs = [
@@ -94,11 +107,11 @@ async fn ensure_trail(
         ("max.message.bytes", &max_bytes),
         (OWNER, &pipeline.name),
     ];
-    create(admin, trail, &configs).await.map_err(|error| log_error(&error))?;
-    check(admin, trail, Use::Trail).await
+    create(admin, trail, &configs).await.map_err(|error| log_error(&error))
 }
 
-/// Creates the topic for one source table, or validates the topic if it exists.
+/// Creates the topic for one source table, or validates the topic if it exists. Returns true if it
+/// was created.
 ///
 /// # Errors
 /// Returns `TOPIC_MISSING` if the topic does not exist and `settings` is `None`. Otherwise returns
@@ -107,15 +120,20 @@ pub(crate) async fn ensure_table(
     admin: &Admin,
     topic: &str,
     settings: Option<&TopicSettings>,
-) -> Result<(), ConnectorError> {
-    match settings {
+) -> Result<bool, ConnectorError> {
+    let is_created = match settings {
         Some(settings) => make(admin, topic, settings).await?,
-        None => exists(admin, topic).await?,
-    }
-    check(admin, topic, Use::Table).await
+        None => exists(admin, topic).await.map(|()| false)?,
+    };
+    check(admin, topic, Use::Table).await?;
+    Ok(is_created)
 }
 
-async fn make(admin: &Admin, topic: &str, settings: &TopicSettings) -> Result<(), ConnectorError> {
+async fn make(
+    admin: &Admin,
+    topic: &str,
+    settings: &TopicSettings,
+) -> Result<bool, ConnectorError> {
     let new = NewTopic {
         name: topic.to_owned(),
         partitions: settings.partitions,
@@ -126,7 +144,7 @@ async fn make(admin: &Admin, topic: &str, settings: &TopicSettings) -> Result<()
 }
 
 /// Creates a topic unless it exists. `key` is the connector key that set its replication factor,
-/// for use in the error.
+/// for use in the error. Returns true if the topic was created.
 ///
 /// # Errors
 /// The log's error.
@@ -134,9 +152,9 @@ pub(crate) async fn make_as_said(
     admin: &Admin,
     topic: &NewTopic,
     key: &str,
-) -> Result<(), ConnectorError> {
+) -> Result<bool, ConnectorError> {
     let made = admin.create_durable_topic(topic).await;
-    made.map(drop).map_err(|error| not_made(&error, topic.replication, key))
+    made.map_err(|error| not_made(&error, topic.replication, key))
 }
 
 /// Converts a failed topic creation to a connector error.

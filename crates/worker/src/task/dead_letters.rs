@@ -41,6 +41,8 @@ pub(crate) struct Cause<'a> {
 /// Writes dead letters and tracks their acknowledgements.
 pub(crate) struct DeadLetters {
     settings: DeadLetterSettings,
+    /// Whether the topic was created when this writer was opened.
+    pub(crate) is_topic_new: bool,
     writer: Box<dyn Writer>,
     /// Unacknowledged letters in send order: the sequence number, and the original partition and
     /// offset.
@@ -62,10 +64,11 @@ impl DeadLetters {
         sending.max_record_bytes = sending.max_record_bytes.saturating_add(LETTER_HEADERS);
         let replication = settings.replication;
         let topic = NewTopic { replication, ..NewTopic::of_one(&settings.topic) };
-        topics::make_as_said(&cluster.admin, &topic, DEAD_LETTER_REPLICAS).await?;
+        let is_topic_new =
+            topics::make_as_said(&cluster.admin, &topic, DEAD_LETTER_REPLICAS).await?;
         let writer = cluster.writer(sending, None).map_err(|error| log_error(&error))?;
         let (under_way, written, written_order) = Default::default();
-        Ok(Self { settings, writer, under_way, written, written_order })
+        Ok(Self { settings, is_topic_new, writer, under_way, written, written_order })
     }
 
     /// Reads the newest pending letters that earlier runs of a sink wrote.

@@ -506,7 +506,8 @@ async fn run(plan: TaskPlan, shared: Arc<Shared>, signals: Signals) -> Result<()
             let restored = Box::pin(group_expiry::restore(&shared, &pipeline)).await;
             let generations = restored.map_err(|error| log_error(&error))?;
             let mut task =
-                sink_opening::open(&pipeline, cluster, stopped, is_paused, shown).await?;
+                sink_opening::open(&pipeline, cluster, Some(&used), stopped, is_paused, shown)
+                    .await?;
             task.generations = generations;
             let fixing = task.fix_now(&shared, &pipeline.sink.consumer.subscription);
             Box::pin(fixing).await.map_err(|error| log_error(&error))?;

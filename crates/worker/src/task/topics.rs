@@ -96,7 +96,10 @@ impl TaskTopics {
         if ownership::is_internal(topic) || self.forbidden.iter().any(|own| **own == **topic) {
             return Err(topics::own(topic));
         }
-        topics::ensure_table(admin, topic, creation.of(topic)).await?;
+        let is_created = topics::ensure_table(admin, topic, creation.of(topic)).await?;
+        if is_created && let Some(used) = &self.used {
+            used.note_creation(topic).await;
+        }
         let facts = facts(admin, topic).await?;
         self.known.insert(Arc::clone(topic), facts);
         Ok(facts)

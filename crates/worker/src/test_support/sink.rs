@@ -239,7 +239,7 @@ impl Rig {
         let (status, seen) = watch::channel(Status::unassigned());
         let meter = Arc::default();
         let shown = (status, Arc::clone(&meter));
-        let opened = startup::open(&pipeline, &self.cluster, stopped, is_paused, shown).await;
+        let opened = startup::open(&pipeline, &self.cluster, None, stopped, is_paused, shown).await;
         let task = tokio::spawn(opened.unwrap().run());
         Running { task, stop, paused, status: seen, meter }
     }

@@ -22,7 +22,7 @@ use super::unconfirmed::Unconfirmed;
 use crate::plan::SinkPipeline;
 use crate::secrets::redacting_task;
 use crate::status::Status;
-use crate::storage::Cluster;
+use crate::storage::{Cluster, UsedTopics};
 use crate::task::dead_letters::DeadLetters;
 use crate::task::shared::StopSignal;
 use crate::telemetry::TaskMetrics;
@@ -34,6 +34,7 @@ use crate::telemetry::TaskMetrics;
 pub(crate) async fn open(
     pipeline: &SinkPipeline,
     cluster: &Cluster,
+    used: Option<&UsedTopics>,
     stop: StopSignal,
     paused: watch::Receiver<bool>,
     (status, meter): (watch::Sender<Status>, Arc<TaskMetrics>),
@@ -45,7 +46,13 @@ pub(crate) async fn open(
     let tolerance = settings.tolerance;
     let dead_letters = match &sink.dead_letters {
         Some(wanted) if tolerance.skips => {
-            Some(Mutex::new(DeadLetters::open(wanted.clone(), cluster, settings.sending).await?))
+            let letters = DeadLetters::open(wanted.clone(), cluster, settings.sending).await?;
+            if letters.is_topic_new
+                && let Some(used) = used
+            {
+                used.note_creation(&wanted.topic).await;
+            }
+            Some(Mutex::new(letters))
         }
         _ => None,
     };

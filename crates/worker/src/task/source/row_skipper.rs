@@ -19,7 +19,7 @@ use super::outgoing::{RecordLimit, WITHOUT_KEY, size_of, table_of};
 use crate::config::{Stage, or_tolerated};
 use crate::plan::{SourcePipeline, can_skip_rows};
 use crate::secrets::Redactor;
-use crate::storage::Cluster;
+use crate::storage::{Cluster, CreatedTopics};
 use crate::task::dead_letters::{Cause, DeadLetters, LETTER_HEADERS};
 use crate::task::topics;
 use crate::telemetry::TaskMetrics;
@@ -62,12 +62,16 @@ impl RowSkipper {
     pub(crate) async fn open(
         pipeline: &SourcePipeline,
         cluster: &Cluster,
+        created: &CreatedTopics,
         meter: &Arc<TaskMetrics>,
     ) -> Result<Self, ConnectorError> {
         let SourcePipeline { connector, settings, .. } = pipeline;
         let mut dead_letters = None;
         if let Some(wanted) = &pipeline.dead_letters {
             let writer = DeadLetters::open(wanted.clone(), cluster, settings.sending).await?;
+            if writer.is_topic_new {
+                created.note(&pipeline.name, &wanted.topic).await;
+            }
             let limit = RecordLimit {
                 // Half of the writer's allowance for headers is left for the batch around them.
                 connector: settings.sending.max_record_bytes.saturating_add(LETTER_HEADERS / 2),

@@ -59,7 +59,7 @@ pub(crate) async fn open(
     let routing = &pipeline.topics.routing;
     let may_hold_more =
         tail_check::check(&cluster.reader, &pipeline.name, routing, &stored.tail).await?;
-    topics::ensure_connector(&cluster.admin, pipeline).await?;
+    topics::ensure_connector(&cluster.admin, pipeline, &shared.active_topics.created).await?;
     Box::pin(hidden_history::store(shared, pipeline)).await?;
 
     let tail = stored.tail.clone();
@@ -189,7 +189,7 @@ async fn task_topics(
 
 async fn start(
     pipeline: &SourcePipeline,
-    Shared { cluster, worker, baselines, .. }: &Shared,
+    Shared { cluster, worker, baselines, active_topics, .. }: &Shared,
     start_at: StartPosition,
     record_writer: RecordWriter,
     stop: StopSignal,
@@ -203,7 +203,8 @@ async fn start(
         .offset
         .as_ref()
         .is_some_and(|offset| pipeline.connector.before_open_transaction(offset).is_some());
-    let skipper = Arc::new(RowSkipper::open(pipeline, cluster, &meter).await?);
+    let skipper =
+        Arc::new(RowSkipper::open(pipeline, cluster, &active_topics.created, &meter).await?);
     let record_writer = Arc::new(Mutex::new(record_writer.skipping(&skipper)));
     let store: Arc<dyn TaskStore> = Arc::new(WriterStore {
         record_writer: Arc::clone(&record_writer),

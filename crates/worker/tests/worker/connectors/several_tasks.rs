@@ -49,10 +49,10 @@ async fn newest(bench: &Bench, topic: &str) -> BTreeMap<String, Value> {
     newest
 }
 
-/// Returns the newest connector and task statuses, without the active topic records.
+/// Returns the newest connector and task statuses, without the records about topics.
 async fn statuses(bench: &Bench) -> BTreeMap<String, Value> {
     let mut statuses = newest(bench, "highwater.status").await;
-    statuses.retain(|key, _| !key.starts_with("status-topic-"));
+    statuses.retain(|key, _| key.starts_with("status-") && !key.starts_with("status-topic-"));
     statuses
 }
 
