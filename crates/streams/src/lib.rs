@@ -62,3 +62,9 @@ pub use resource::complete_definition;
 pub use retention::Retention;
 pub use session::refusal::CloseOnRefusal;
 pub use streams::Streams;
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::registry::store::create_state_topic;
+}

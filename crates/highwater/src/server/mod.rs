@@ -13,6 +13,7 @@ mod operations;
 pub(crate) mod plugins;
 mod readiness;
 mod shutdown;
+mod streams_topic;
 pub(crate) mod telemetry;
 
 pub(crate) use backup_jobs::{backed_up, exit_of, failed, restored};
@@ -212,13 +213,15 @@ impl Server {
             }
         };
         gate.readiness.enter(Phase::Worker);
+        let streams_config = watched(&gate, streams_config(settings, &bootstrap)).await?;
         let connectors = registry.connectors(settings, &bootstrap);
         let registry = &registry.sharing(&connectors);
         let worker = start_worker(settings, connectors, log_levels, &bootstrap, http_address);
         let worker = watched(&gate, worker).await?;
         gate.measure_tasks(worker.clone());
         gate.readiness.enter(Phase::Streams);
-        let streams = watched(&gate, start_streams(settings, &bootstrap, worker.clone())).await?;
+        let streams =
+            watched(&gate, start_streams(settings, streams_config, worker.clone())).await?;
         let log = embedded.as_ref().map(|embedded| embedded.log.clone());
         if let Some(log) = &log {
             tokio::spawn(full_log::follow(log.clone(), worker.clone()));
@@ -383,12 +386,29 @@ fn lasting(error: &KafkaError) -> Option<CommandError> {
     denied.then(|| cluster::failure(error))
 }
 
-async fn start_streams(
+/// Returns the default configuration of the streams, with this installation's topic.
+async fn streams_config(
     settings: &Settings,
     bootstrap: &Bootstrap,
+) -> Result<StreamsConfig, CommandError> {
+    let mut config = StreamsConfig::new(bootstrap);
+    if settings.apache.is_some() {
+        let [configs_topic, ..] = settings.sharing.topics();
+        let chosen = streams_topic::choose(bootstrap, configs_topic).await;
+        config.state_topic = chosen.map_err(|error| {
+            lasting(&error).unwrap_or_else(|| {
+                CommandError::new(Exit::Failed, "STREAMS_START", error.to_string())
+            })
+        })?;
+    }
+    Ok(config)
+}
+
+async fn start_streams(
+    settings: &Settings,
+    mut config: StreamsConfig,
     worker: Worker,
 ) -> Result<Streams, CommandError> {
-    let mut config = StreamsConfig::new(bootstrap);
     let sources = worker.clone();
     config.old_values_of = Arc::new(move |topic| {
         let sources = sources.clone();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cdc::rules::fields::Problem;
-use highwater_kafka::{Fetched, KafkaError, NewTopic, ReadRecord};
+use highwater_kafka::{Bootstrap, Fetched, KafkaError, NewTopic, ReadRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -13,6 +13,7 @@ use super::Stream;
 use crate::api_error::ApiError;
 use crate::error::StreamsError;
 use crate::resource::Resource;
+use crate::source::kafka_log::KafkaLog;
 use crate::source::log::{Log, TopicPartition};
 
 /// Format version of a stream definition in the state topic.
@@ -84,7 +85,20 @@ pub(crate) struct Restored {
 /// Creates the state topic if it is missing, and loads its streams.
 pub(crate) async fn restore(log: &dyn Log, topic: &str) -> Result<Restored, StreamsError> {
     let failed = |source| StreamsError::State { topic: topic.to_owned(), source };
-    let new = NewTopic {
+    log.create_topic(&state_topic(topic)).await.map_err(failed)?;
+    read(log, topic).await.map_err(failed)
+}
+
+/// Creates the topic for the definitions of streams, unless it exists.
+///
+/// # Errors
+/// The cluster rejects the request or is unreachable.
+pub async fn create_state_topic(bootstrap: &Bootstrap, topic: &str) -> Result<(), KafkaError> {
+    KafkaLog::new(bootstrap).create_topic(&state_topic(topic)).await.map(drop)
+}
+
+fn state_topic(name: &str) -> NewTopic {
+    NewTopic {
         // The whole topic is read at startup. Small segments let compaction keep it small.
         configs: [
             ("cleanup.policy".to_owned(), "compact".to_owned()),
@@ -92,10 +106,8 @@ pub(crate) async fn restore(log: &dyn Log, topic: &str) -> Result<Restored, Stre
             ("segment.ms".to_owned(), "86400000".to_owned()),
         ]
         .into(),
-        ..NewTopic::of_one(topic)
-    };
-    log.create_topic(&new).await.map_err(failed)?;
-    read(log, topic).await.map_err(failed)
+        ..NewTopic::of_one(name)
+    }
 }
 
 /// Loads the streams from the state topic.
