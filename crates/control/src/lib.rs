@@ -5,6 +5,7 @@
 //! - [`operator`], [`server`]: the user of an operation, and the REST API with that user's rights.
 //! - [`endpoint`], [`login`], [`cluster`]: direct access to databases and to the log.
 //! - [`connector`], [`selection`], [`host`]: stored configurations, their tables, and allow-lists.
+//! - `topology`, `ownership`: the readers and writers of a topic, and the proof that allows its deletion.
 //! - [`error`], [`mod@remedy`], [`text`], [`units`]: errors and messages.
 //!
 //! ```
@@ -25,10 +26,12 @@ pub mod kind;
 pub mod login;
 pub mod operator;
 mod refill;
+mod ownership;
 pub mod remedy;
 pub mod selection;
 pub mod server;
 pub mod text;
+mod topology;
 pub mod units;
 
 /// Items for Highwater's other crates. They can change in any release.
@@ -38,4 +41,10 @@ pub mod internal {
 
     pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
     pub use crate::server::cutovers::{cut_over_sinks, record_cutover};
+    pub use crate::ownership::claims::{TopicClaims, TopicRole, table_topics};
+    pub use crate::ownership::inspection::{
+        ClusterInspector, GroupReads, LogInspector, delete_topics, judge_topics, refusal_of,
+    };
+    pub use crate::ownership::verdict::{KeepReason, RecordAuthor, TopicEvidence, TopicVerdicts};
+    pub use crate::topology::{TopicUse, TopicUser, TopicUserKind, Topology};
 }

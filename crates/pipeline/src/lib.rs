@@ -33,4 +33,5 @@ pub mod waiting;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::audit::extra_rows::{audited_extra_rows, verified_extra_rows};
+    pub use crate::lifecycle::platform::with_log_inspector;
 }

@@ -3,7 +3,7 @@
 use highwater_connector::UrlForm;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::endpoint::Endpoint;
-use highwater_control::kind::{Settings, SinkMatch, Target};
+use highwater_control::kind::{Settings, SinkMatch, Target, setting};
 
 /// Returns the name of the sink that `highwater replicate` creates for a source.
 pub(crate) fn sink_name(source: &str) -> String {
@@ -13,6 +13,14 @@ pub(crate) fn sink_name(source: &str) -> String {
 /// Returns the name of the sink that `highwater capture --webhook` creates for a source.
 pub(crate) fn webhook_name(source: &str) -> String {
     format!("{source}-webhook")
+}
+
+/// Returns the consumer group that a sink's settings name.
+pub(crate) fn sink_group(name: &str, settings: &Settings) -> String {
+    match setting(settings, "consumer.override.group.id") {
+        "" => format!("connect-{name}"),
+        group => group.to_owned(),
+    }
 }
 
 /// Returns true if a source connector captures this database, under the same host name.

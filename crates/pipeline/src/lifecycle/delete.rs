@@ -1,26 +1,23 @@
 //! Deletes a pipeline or one of its destinations. Copied data stays.
 
-use std::collections::BTreeSet;
-
 use highwater_api::edits::EditPlan;
-use highwater_api::lifecycle::{DeleteRequest, Effect, Phase, PipelinePlan, PlanState};
-use highwater_api::overview::{ServerOverview, StepKind};
-use highwater_api::topics::TopicList;
-use highwater_connector::{Config, Routing, SourceConnector, SourceObject};
+use highwater_api::lifecycle::{DeleteRequest, Effect, Phase, PipelinePlan, PlanState, PlanStep};
+use highwater_connector::{Config, SourceConnector, SourceObject};
 use highwater_control::error::{CommandError, Exit, listed as problems};
-use highwater_control::kind::{Kinds, Settings, setting};
+use highwater_control::internal::{TopicVerdicts, delete_topics, refusal_of};
+use highwater_control::kind::{Settings, setting};
 use highwater_control::remedy::RETRY;
-use highwater_control::server::{existing, fetch, own_path, path, post, stream_path, url_flag};
+use highwater_control::server::{existing, own_path, path, post, stream_path, url_flag};
 use highwater_control::text::shell_word;
 use http::Method;
 use serde_json::json;
 
 use super::apply::{planned, reserve};
-use super::discover::{Kind, Member, Observed, Pipeline, form_of, prefix_of, topics_read, writes};
+use super::discover::{Kind, Member, Observed, Pipeline, form_of, prefix_of};
 use super::effects::{removal, step};
 use super::record::Removal;
 use super::wanted::CLASS;
-use super::{Context, StoredConnector, listed, refused};
+use super::{Context, listed, refused, topics};
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -40,45 +37,77 @@ pub async fn delete(
         return Err(refused(what, format!("remove the file, then {RETRY}")));
     }
     require_unmanaged(context, pipeline.connectors().map(|connector| &connector.name)).await?;
-    let remains = match record.removal.clone() {
-        Some(removal) => removal,
-        None => remains(context, pipeline, &observed).await?,
+
+    let source = match (&record.removal, &pipeline.source) {
+        (Some(removal), _) => removal.source.clone(),
+        (None, Some(source)) => source.config.clone(),
+        (None, None) => Settings::new(),
     };
-    let database = Database::of(context, &remains.source, &observed);
-    let mut steps: Vec<_> = pipeline.members.iter().map(removal).collect();
-    let mut say = |names: Vec<String>, sentence: String| {
-        steps.push(step(Effect::Delete, name, names, sentence))
-    };
-    say(Vec::new(), format!("Delete the source connector {name} and its position."));
-    for object in database.iter().flat_map(|it| &it.objects).filter(|object| !object.is_adopted) {
-        let proof = if object.is_position { "" } else { ", if Highwater created it" };
-        say(vec![object.label.clone()], format!("Drop {} in the source{proof}.", object.label));
-    }
-    if !remains.topics.is_empty() {
-        let topics = Vec::from_iter(remains.topics.iter().cloned());
-        say(topics.clone(), format!("Delete the topics {}, with their records.", listed(&topics)));
-    }
-    let mut plan = planned(name, steps);
+    let database = Database::of(context, &source, &observed);
+    let mut verdicts = Box::pin(topics::judge(context, pipeline, &source, &observed)).await?;
+
+    let plan = planned(name, steps(pipeline, database.as_ref(), &verdicts));
     if !request.yes && request.approve.as_ref() != Some(&plan.hash) {
+        warn_of_kept_topics(context, &verdicts);
         return Ok(plan);
     }
-    record.trail = record.trail.or_else(|| prefix_of(context.kinds, &remains.source));
-    (record.phase, record.removal) = (Phase::Deleting, Some(remains.clone()));
+
+    record.trail = record.trail.or_else(|| prefix_of(context.kinds, &source));
+    record.phase = Phase::Deleting;
+    record.removal = Some(Removal {
+        source,
+        topics: verdicts.deletable.keys().cloned().collect(),
+        topic_ids: verdicts.deletable.clone(),
+    });
     record.store(context.platform, name).await?;
+
     let removed = async {
         for member in &pipeline.members {
             remove_member(context, member).await?;
         }
         remove_source(context, pipeline, database.as_ref(), request.force).await?;
-        for topic in &remains.topics {
-            context.platform.delete_topic(topic).await?;
-        }
+        delete_topics(&mut verdicts, async |topic| context.platform.delete_topic(topic).await)
+            .await?;
         context.platform.store(name, None).await
     };
     let kept = "the copied data; deleting the pipeline again continues with the rest";
     Box::pin(removed).await.map_err(|error| error.kept(kept))?;
-    plan.state = PlanState::Applied;
-    Ok(plan)
+
+    // The answer omits the topics that the log has refused to delete.
+    warn_of_kept_topics(context, &verdicts);
+    let mut applied = plan;
+    applied.steps = steps(pipeline, database.as_ref(), &verdicts);
+    applied.state = PlanState::Applied;
+    Ok(applied)
+}
+
+fn steps(
+    pipeline: &Pipeline,
+    database: Option<&Database<'_>>,
+    verdicts: &TopicVerdicts,
+) -> Vec<PlanStep> {
+    let name = pipeline.name.as_str();
+    let mut steps: Vec<_> = pipeline.members.iter().map(removal).collect();
+    let mut say = |names: Vec<String>, sentence: String| {
+        steps.push(step(Effect::Delete, name, names, sentence))
+    };
+
+    say(Vec::new(), format!("Delete the source connector {name} and its position."));
+    for object in database.iter().flat_map(|it| &it.objects).filter(|object| !object.is_adopted) {
+        let proof = if object.is_position { "" } else { ", if Highwater created it" };
+        say(vec![object.label.clone()], format!("Drop {} in the source{proof}.", object.label));
+    }
+    if !verdicts.deletable.is_empty() {
+        let topics = Vec::from_iter(verdicts.deletable.keys().cloned());
+        say(topics.clone(), format!("Delete the topics {}, with their records.", listed(&topics)));
+    }
+    steps
+}
+
+fn warn_of_kept_topics(context: Context<'_>, verdicts: &TopicVerdicts) {
+    for warning in verdicts.warnings(context.api) {
+        context.api.operator().warn(&warning);
+    }
 }
 
 /// Fails if a connector file manages one of these connectors, before any of them is changed.
@@ -99,79 +128,6 @@ pub(super) async fn require_unmanaged(
     Ok(())
 }
 
-/// Returns the source's settings, and the topics that exist and that only this pipeline uses.
-async fn remains(
-    context: Context<'_>,
-    pipeline: &Pipeline,
-    observed: &Observed,
-) -> Result<Removal> {
-    let api = context.api;
-    let list: TopicList = fetch(api, "/highwater/v1/topics").await?;
-    let overview: ServerOverview = fetch(api, "/highwater/v1/overview/granted").await?;
-    let own = overview
-        .pipelines
-        .iter()
-        .filter(|it| it.topics.iter().any(|topic| writes(context.kinds, pipeline, topic)));
-    let mut used: BTreeSet<&str> = BTreeSet::new();
-    for wired in own {
-        let groups =
-            wired.readers.iter().filter(|it| it.kind == StepKind::Group && it.clients != Some(0));
-        used.extend(
-            groups
-                .flat_map(|group| group.topics.as_ref().unwrap_or(&wired.topics))
-                .map(String::as_str),
-        );
-    }
-    let is_other = |it: &&StoredConnector| pipeline.connectors().all(|own| own.name != it.name);
-    let streams = observed.streams.iter().filter(|it| pipeline.member(&it.name, true).is_none());
-    for other in observed.connectors.iter().filter(is_other).chain(streams) {
-        used.extend(
-            topics_read(other).into_iter().chain(other.auxiliary_topics.iter().map(String::as_str)),
-        );
-    }
-    // A reader of a trail needs its table descriptions.
-    let schemas: Vec<_> = used.iter().map(|topic| format!("{topic}.schema")).collect();
-    used.extend(schemas.iter().map(String::as_str));
-    let topics = list.topics.iter().map(|topic| topic.name.clone());
-    let (kept, topics): (BTreeSet<_>, _) = topics
-        .filter(|topic| is_own_topic(context.kinds, pipeline, topic))
-        .partition(|it| used.contains(it.as_str()));
-    for topic in kept {
-        api.operator().warn(&format!(
-            "topic {topic} stays, because others use it; to delete it: highwater topic delete {} --yes{}",
-            shell_word(&topic),
-            url_flag(api)
-        ));
-    }
-    Ok(Removal {
-        source: pipeline.source.as_ref().map(|it| it.config.clone()).unwrap_or_default(),
-        topics,
-    })
-}
-
-/// Returns true for a topic that only this pipeline can have created.
-fn is_own_topic(kinds: &Kinds, pipeline: &Pipeline, topic: &str) -> bool {
-    let source = pipeline.source.as_ref();
-    if source.is_some_and(|source| matches!(source.routing, Some(Routing::Shared(_)))) {
-        return false;
-    }
-    let prefix = source
-        .and_then(|it| prefix_of(kinds, &it.config))
-        .or_else(|| pipeline.record.trail.clone());
-    let Some(prefix) = prefix else { return false };
-    let is_standard =
-        [".schema", ".state", ".signals"].iter().any(|end| topic == format!("{prefix}{end}"));
-    // A topic that an operator has named freely may serve other programs too.
-    let is_auxiliary = pipeline.connectors().any(|connector| {
-        let is_named_after = |name: &str| {
-            topic.starts_with(&format!("{name}.")) || topic.ends_with(&format!(".{name}"))
-        };
-        connector.auxiliary_topics.contains(topic)
-            && (is_named_after(&prefix) || is_named_after(&connector.name))
-    });
-    writes(kinds, pipeline, topic) || is_standard || is_auxiliary
-}
-
 /// Removes a stream, or a sink with its position and its bookkeeping in the target.
 pub(super) async fn remove_member(context: Context<'_>, member: &Member) -> Result<()> {
     let (api, stored) = (context.api, &member.stored);
@@ -180,10 +136,16 @@ pub(super) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
         return existing(api.call(Method::DELETE, &stream_path(name), None).await).map(drop);
     }
     api.call(Method::PUT, &path(name, "/stop"), None).await?;
+
+    let mut kept_group = topics::reason_to_keep_group(context, stored).await?;
     let forgotten = async {
         if let Some(kind) = context.kinds.target_of_class(&stored.class)
             && kind.forget(name, &resolved(context, &stored.config)?).await?
         {
+            return Ok(());
+        }
+        // A reset of the offsets deletes the whole group.
+        if kept_group.is_some() {
             return Ok(());
         }
         api.call(Method::DELETE, &path(name, "/offsets"), None).await.map(drop)
@@ -195,9 +157,18 @@ pub(super) async fn remove_member(context: Context<'_>, member: &Member) -> Resu
             error.what
         ));
     }
+
     // Without its group, a later sink of this name does not continue from here.
-    let group = stored.group.clone().unwrap_or_else(|| format!("connect-{name}"));
-    context.platform.delete_group(&group).await?;
+    let group = topics::group_of(stored);
+    if kept_group.is_none() {
+        kept_group = refusal_of(context.platform.delete_group(&group).await)?;
+    }
+    if let Some(reason) = kept_group {
+        api.operator().warn(&format!(
+            "consumer group {group} stays, so give a later destination another name than {name}: {reason}"
+        ));
+    }
+
     existing(api.call(Method::DELETE, &path(name, ""), None).await).map(drop)
 }
 

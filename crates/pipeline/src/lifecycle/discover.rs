@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_connector::{Routing, SinkConnector as _, UrlForm, nearest};
 use highwater_control::error::{CommandError, Exit};
+use highwater_control::internal::{TopicUser, table_topics};
 use highwater_control::kind::{Kinds, Settings, setting};
+use highwater_control::server::tables::described_tables;
 use highwater_control::text::{items, plain, safe, shell_word};
 use highwater_http_sink::{AllowedUrls, HttpSink};
 use serde_json::Value;
@@ -92,7 +94,10 @@ impl Observed {
                 ..Default::default()
             }
         });
-        let (connectors, streams) = (context.platform.connectors(), Vec::from_iter(streams));
+        let streams = Vec::from_iter(streams);
+        let mut connectors = context.platform.connectors();
+        add_described_topics(context, &mut connectors, &streams).await;
+
         let pipelines = discover(context.kinds, &connectors, &streams, &context.platform.records());
         Ok(Self { connectors, streams, pipelines })
     }
@@ -108,6 +113,35 @@ impl Observed {
             })
         })
     }
+}
+
+/// Adds the topics of a source's described tables to its active topics, if that can give it another
+/// destination. A table without rows has no active topic, and an operator can reset them all.
+async fn add_described_topics(
+    context: Context<'_>,
+    connectors: &mut [StoredConnector],
+    streams: &[StoredConnector],
+) {
+    let readers = connectors.iter().filter(|connector| !connector.is_source).chain(streams);
+    let read: BTreeSet<_> = readers.flat_map(topics_read).map(str::to_owned).collect();
+
+    for source in connectors {
+        let Some(Routing::Tables(prefix)) = &source.routing else { continue };
+        let is_open =
+            |topic: &String| is_below(prefix, topic) && !source.active_topics.contains(topic);
+        if !read.iter().any(is_open) {
+            continue;
+        }
+
+        // After a failure those readers belong to no pipeline, so nothing changes or deletes them.
+        let Ok(tables) = described_tables(context.api, &source.name).await else { continue };
+        let described = table_topics(prefix, &source.config, &tables);
+        source.active_topics.extend(described.intersection(&read).cloned());
+    }
+}
+
+fn is_below(prefix: &str, topic: &str) -> bool {
+    topic.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// Converts a stream's definition to settings, whose values are JSON.
@@ -134,20 +168,23 @@ pub(super) fn prefix_of(kinds: &Kinds, config: &Settings) -> Option<String> {
 }
 
 /// Returns the topics that a sink or a stream reads.
-pub(super) fn topics_read(reader: &StoredConnector) -> BTreeSet<&str> {
+fn topics_read(reader: &StoredConnector) -> BTreeSet<&str> {
     let named = setting(&reader.config, "topics").split(',').map(str::trim);
     let named: BTreeSet<_> = named.filter(|topic| !topic.is_empty()).collect();
     if named.is_empty() { reader.active_topics.iter().map(String::as_str).collect() } else { named }
 }
 
-/// Returns true if a pipeline's source writes `topic`.
-pub(super) fn writes(kinds: &Kinds, pipeline: &Pipeline, topic: &str) -> bool {
+/// Returns true if a pipeline's source writes `topic`, which `reader` reads.
+fn writes(kinds: &Kinds, pipeline: &Pipeline, reader: &StoredConnector, topic: &str) -> bool {
     let Some(source) = &pipeline.source else {
         return pipeline.record.trail.as_deref() == Some(topic);
     };
     match &source.routing {
+        // Another program's topic can have the same prefix, and its readers are not the pipeline's.
         Some(Routing::Tables(prefix)) => {
-            topic.strip_prefix(prefix.as_str()).is_some_and(|rest| rest.starts_with('.'))
+            let is_written =
+                source.active_topics.contains(topic) || source.auxiliary_topics.contains(topic);
+            is_below(prefix, topic) && (is_written || has_created(pipeline, reader))
         }
         Some(routing) => routing.named().iter().any(|own| own == topic),
         // A source whose secret cannot be read keeps its destinations.
@@ -156,6 +193,18 @@ pub(super) fn writes(kinds: &Kinds, pipeline: &Pipeline, topic: &str) -> bool {
                 || source.active_topics.contains(topic)
         }
     }
+}
+
+/// Returns true if a sink's settings select a topic of this source, even if it has had no record.
+fn reads_from(sink: &TopicUser, pipeline: &Pipeline) -> bool {
+    let routing = pipeline.source.iter().flat_map(|source| &source.routing);
+    routing.flat_map(Routing::named).any(|topic| sink.reads(topic))
+}
+
+/// Returns true if the pipeline's file has created this sink.
+fn has_created(pipeline: &Pipeline, sink: &StoredConnector) -> bool {
+    let Record { keys, starting, .. } = &pipeline.record;
+    !sink.class.is_empty() && (keys.contains_key(&sink.name) || starting.contains(&sink.name))
 }
 
 fn kind_of(kinds: &Kinds, sink: &StoredConnector) -> Kind {
@@ -185,13 +234,19 @@ pub(super) fn discover(
     let sinks = connectors.iter().filter(|it| !it.is_source).map(|it| (kind_of(kinds, it), it));
     for (kind, reader) in sinks.chain(streams.iter().map(|stream| (Kind::Stream, stream))) {
         let topics = topics_read(reader);
+        let user = TopicUser::connector(&reader.name, &reader.config);
         let mut feeders: Vec<_> = pipelines
             .values_mut()
-            .filter(|pipeline| topics.iter().any(|topic| writes(kinds, pipeline, topic)))
+            .filter(|pipeline| {
+                // A sink with a pattern has no topics before its first record.
+                (topics.is_empty() && has_created(pipeline, reader))
+                    || (!topics.is_empty() && reads_from(&user, pipeline))
+                    || topics.iter().any(|topic| writes(kinds, pipeline, reader, topic))
+            })
             .collect();
         // A reader of several sources belongs to none, so that no pipeline changes or deletes it.
         if let [pipeline] = &mut feeders[..]
-            && topics.iter().all(|topic| writes(kinds, pipeline, topic))
+            && topics.iter().all(|topic| writes(kinds, pipeline, reader, topic))
         {
             let key = free_key(pipeline, &reader.name, kind);
             pipeline.members.push(Member { key, kind, stored: reader.clone() });

@@ -30,7 +30,7 @@ mod names;
 mod overlap;
 mod overwrite;
 mod picker;
-mod platform;
+pub(crate) mod platform;
 mod record;
 pub mod recovery;
 mod row_rules;
@@ -38,6 +38,7 @@ mod selection;
 mod status;
 #[cfg(test)]
 mod tests;
+mod topics;
 mod verify;
 mod wanted;
 

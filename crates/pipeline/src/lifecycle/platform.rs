@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use highwater_connector::{AllowedPaths, Problem, Routing};
 use highwater_control::error::CommandError;
+use highwater_control::internal::LogInspector;
 use highwater_control::kind::{Kinds, Settings};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::Server;
@@ -82,6 +83,8 @@ pub struct Context<'a> {
     pub(super) platform: &'a dyn Platform,
     pub(super) kinds: &'a Kinds,
     pub(super) allowed_paths: &'a AllowedPaths,
+    /// Without it, a deletion keeps all topics.
+    pub(super) log: Option<&'a dyn LogInspector>,
 }
 
 impl<'a> Context<'a> {
@@ -92,8 +95,16 @@ impl<'a> Context<'a> {
         kinds: &'a Kinds,
         allowed_paths: &'a AllowedPaths,
     ) -> Self {
-        Self { api, platform, kinds, allowed_paths }
+        Self { api, platform, kinds, allowed_paths, log: None }
     }
+}
+
+/// Returns a context whose deletions can prove which topics are a pipeline's own.
+pub const fn with_log_inspector<'a>(
+    context: Context<'a>,
+    log: &'a dyn LogInspector,
+) -> Context<'a> {
+    Context { log: Some(log), ..context }
 }
 
 /// An operator without secrets, who collects the messages of a request.

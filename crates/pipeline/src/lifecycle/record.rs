@@ -65,6 +65,9 @@ pub(super) struct Removal {
     /// The connector's configuration, for the login to its database.
     pub(super) source: Settings,
     pub(super) topics: BTreeSet<String>,
+    /// The ids of those topics, by name. They outlast the connectors' proof of ownership.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) topic_ids: BTreeMap<String, String>,
 }
 
 impl Default for Record {

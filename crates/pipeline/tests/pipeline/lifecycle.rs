@@ -3,6 +3,7 @@
 use highwater_api::build;
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PlanState};
 use highwater_connector::AllowedPaths;
+use highwater_pipeline::internal::with_log_inspector;
 use highwater_pipeline::lifecycle::{self, Context};
 
 use crate::fake::{Fault, Result, World};
@@ -25,7 +26,7 @@ fn second() -> String {
 
 async fn perform<T>(world: &World, work: impl AsyncFnOnce(Context<'_>) -> Result<T>) -> Result<T> {
     let (api, kinds, allowed) = (world.api(&()), world.kinds(), AllowedPaths::new("", []));
-    work(Context::new(&api, world, &kinds, &allowed)).await
+    work(with_log_inspector(Context::new(&api, world, &kinds, &allowed), world)).await
 }
 
 /// Each test has its own pipeline name, because a process changes a pipeline in one request at a time.
@@ -120,4 +121,22 @@ async fn the_earlier_file_removes_the_setting_of_an_interrupted_change() {
         apply(&world, "back", FIRST, true).await.unwrap();
         assert!(world.state().connector("back").config["a"].is_null(), "point {point}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_deletion_without_topic_ids_is_proved_again() {
+    let world = world();
+    let topics = ["stuck.payments", "stuck.schema"];
+    world.state().topics.extend(topics.map(str::to_owned));
+    let record = serde_json::json!({
+        "v": 1, "phase": "deleting", "trail": "stuck", "removal": { "topics": topics },
+    });
+    world.state().records.insert("stuck".to_owned(), record);
+
+    let request = build!(DeleteRequest { yes: true });
+    perform(&world, async |context| lifecycle::delete(context, "stuck", &request).await)
+        .await
+        .unwrap();
+
+    assert_eq!(world.state().topics, ["stuck.payments"]);
 }

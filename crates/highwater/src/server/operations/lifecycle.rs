@@ -14,6 +14,7 @@ use highwater_api::lifecycle::{DeleteRequest, FileRequest, PipelinePlan};
 use highwater_control::error::{CommandError, Exit, within};
 use highwater_control::operator::{Event, Operator};
 use highwater_control::server::status::telling;
+use highwater_pipeline::internal::with_log_inspector;
 use highwater_pipeline::lifecycle::{self, Context, NOT_FOUND, Notes, recovery};
 use highwater_worker::ConnectorSummary;
 use serde::Serialize;
@@ -21,6 +22,7 @@ use serde::de::DeserializeOwned;
 
 use super::Operations;
 use super::caller::{Caller, LocalApi};
+use super::log_inspector::LocalInspector;
 use super::pipelines::{Failure, status};
 use super::platform::LocalPlatform;
 
@@ -196,7 +198,9 @@ async fn perform_and<T: Send + 'static>(
         let (notes, platform) = (Notes::default(), LocalPlatform::new(&caller));
         let api = LocalApi { caller: &caller, operator: &notes };
         let Operations { kinds, host, .. } = &*caller.operations;
+        let log = LocalInspector::new(&caller.operations);
         let context = Context::new(&api, &platform, kinds, &host.allowed_paths);
+        let context = with_log_inspector(context, &log);
         match within(TIME_LIMIT, work(context)).await {
             Ok(answer) => Ok(finish(answer, notes.take(), &platform)),
             Err(mut error) => {

@@ -7,6 +7,7 @@ mod caller;
 mod cutovers;
 mod folder;
 mod lifecycle;
+mod log_inspector;
 mod pipelines;
 mod platform;
 mod sink_view;

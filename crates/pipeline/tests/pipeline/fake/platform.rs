@@ -1,10 +1,11 @@
 //! The state that the operations on whole pipelines read beside the REST API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use highwater_api::build;
 use highwater_connector::Problem;
+use highwater_control::internal::{GroupReads, LogInspector, TopicClaims, TopicEvidence};
 use highwater_control::kind::Settings;
 use highwater_pipeline::lifecycle::{Platform, StoredConnector};
 use serde_json::Value;
@@ -57,5 +58,28 @@ impl Platform for World {
 
     async fn delete_group(&self, _: &str) -> Result<()> {
         self.call("delete group", |_| ())
+    }
+}
+
+/// A log without consumer groups, whose topics are empty.
+#[async_trait(?Send)]
+impl LogInspector for World {
+    async fn evidence(&self, _: &TopicClaims) -> Result<BTreeMap<String, TopicEvidence>> {
+        let evidence = |topic: &String| {
+            (topic.clone(), TopicEvidence { id: topic.clone(), ..TopicEvidence::default() })
+        };
+        Ok(self.state().topics.iter().map(evidence).collect())
+    }
+
+    async fn described_tables(&self, _: &str) -> Result<Vec<String>> {
+        Ok(vec!["public.t".to_owned()])
+    }
+
+    async fn group_names(&self) -> Result<BTreeSet<String>> {
+        Ok(BTreeSet::new())
+    }
+
+    async fn group_reads(&self, _: &str) -> Result<GroupReads> {
+        Ok(GroupReads::default())
     }
 }
