@@ -2,8 +2,11 @@
 
 use highwater_connector::SourceObject;
 use highwater_control::cluster::of_server;
-use highwater_control::connector::{Connector, Pipeline};
+use highwater_control::connector::{Connector, Pipeline, adopts_position};
 use highwater_control::error::{CommandError, listed};
+use highwater_control::internal::{
+    ClusterInspector, TopicClaims, TopicUser, Topology, delete_topics, judge_topics,
+};
 use highwater_control::kind::{Marker, Phase, Settings, refused};
 use highwater_control::remedy::RETRY;
 use highwater_control::server::{existing, path, url_flag};
@@ -12,11 +15,9 @@ use http::Method;
 use serde_json::Value;
 
 use super::{CutoverReport, Run};
+use crate::membership::sink_group;
 use crate::source::plan::{Plan, SourceRequest};
 use crate::waiting::catch_up::through_outage;
-
-/// Suffixes that are appended to the trail name to form the names of a source connector's topics.
-const TOPIC_ENDINGS: [&str; 4] = ["", ".schema", ".state", ".signals"];
 
 const PUBLICATION: &str = "publication.name";
 
@@ -153,17 +154,9 @@ impl Run<'_> {
         sink: &str,
         trail: &str,
     ) -> Result<(), CommandError> {
-        let reads = |connector: &&Connector| {
-            connector.name != *sink && connector.list("topics").any(|topic| topic == trail)
-        };
-        let mut readers: Vec<_> =
-            connectors.iter().filter(reads).map(|own| ("connector", own.name.clone())).collect();
-        let streams = self.api.get("/services/v2/stream").await?;
-        let reads = |stream: &&Value| {
-            ["trail", "topic"].iter().any(|key| stream["details"]["source"][key] == *trail)
-        };
-        let streams = items(&streams["response"]["items"]).iter().filter(reads);
-        readers.extend(streams.map(|stream| ("stream", plain(&stream["name"]))));
+        let others = self.topology_without(connectors, sink).await?;
+        let readers: Vec<_> =
+            others.readers(trail).map(|reader| (reader.kind.noun(), reader.name.clone())).collect();
         let Some((kind, name)) = readers.first() else { return Ok(()) };
         let delete = |(kind, name): &(&str, String)| {
             format!("highwater {kind} delete {}{}", shell_word(name), url_flag(self.api))
@@ -175,11 +168,42 @@ impl Run<'_> {
         ))
     }
 
+    /// Returns the server's streams, and its connectors apart from `sink`.
+    async fn topology_without(
+        &self,
+        connectors: &[Connector],
+        sink: &str,
+    ) -> Result<Topology, CommandError> {
+        let mut topology = Topology::default();
+        for connector in connectors.iter().filter(|connector| connector.name != sink) {
+            let settings = settings_of(&connector.config);
+            topology.users.push(TopicUser::connector(&connector.name, &settings));
+        }
+
+        let streams = self.api.get("/services/v2/stream").await?;
+        for stream in items(&streams["response"]["items"]) {
+            topology.users.push(TopicUser::stream(&plain(&stream["name"]), &stream["details"]));
+        }
+        Ok(topology)
+    }
+
     /// Deletes the pipeline's connectors, slot, publication and topics. Skips those that are already
     /// deleted.
     async fn remove(&mut self, marker: &Marker) -> Result<(), CommandError> {
         let api = self.api;
-        for (name, query) in [(&marker.sink, ""), (&marker.connector, "?release=true")] {
+        let list = async || api.get("/connectors?expand=info").await;
+        let mut connectors = Connector::all(&through_outage(list).await?);
+        let config_of = |name: &str| {
+            let found = connectors.iter().find(|connector| connector.name == name);
+            found.map(|connector| connector.config.clone()).unwrap_or_default()
+        };
+        let group = sink_group(&marker.sink, &settings_of(&config_of(&marker.sink)));
+        let source = config_of(&marker.connector);
+        let keeps_slot = adopts_position(&source);
+
+        // If an earlier run has deleted the source, it has also dealt with the slot.
+        let release = if keeps_slot || source.is_null() { "" } else { "?release=true" };
+        for (name, query) in [(&marker.sink, ""), (&marker.connector, release)] {
             let delete =
                 async || existing(api.call(Method::DELETE, &path(name, query), None).await);
             let answer = through_outage(delete).await?.unwrap_or_default();
@@ -188,28 +212,64 @@ impl Run<'_> {
             let released = released.map(|text| format!("; {text}"));
             self.log.say("connector", &format!("{name} deleted{}", released.unwrap_or_default()));
         }
-        if !marker.source_objects.is_empty() {
+
+        if keeps_slot {
+            self.log.warn(&format!(
+                "the replication slot and the publication stay, because the connector took over the \
+                 slot. The slot retains WAL; highwater doctor{} prints the SQL that drops it",
+                url_flag(api)
+            ));
+        } else if !marker.source_objects.is_empty() {
             self.drop_source_objects(marker).await?;
         }
-        let topics = TOPIC_ENDINGS.map(|ending| format!("{}{ending}", marker.trail));
-        let delete = async || {
-            let cluster = of_server(api, None).await?;
-            for topic in &topics {
-                cluster.admin.delete_topic(topic).await?;
-            }
-            Ok::<_, CommandError>(())
-        };
+
         // The brokers may need a login, or be reachable only from the server's machine.
-        match delete().await {
-            Ok(()) => self.log.say("topics", &format!("{} deleted", topics.join(", "))),
-            Err(error) => {
-                self.log.warn(&format!(
-                    "the topics {} were kept, because {}; delete them with highwater topic delete",
-                    topics.join(", "),
-                    error.what
-                ));
-            }
+        connectors.retain(|connector| connector.name != marker.connector);
+        if let Err(error) = self.remove_topics(marker, &connectors, group).await {
+            self.log.warn(&format!(
+                "the topics {} were kept, because {}; delete them with highwater topic delete",
+                claims_of(marker).names().join(", "),
+                error.what
+            ));
         }
         Ok(())
     }
+
+    /// Deletes those of the pipeline's topics that nobody else uses. `group` is that of its sink.
+    async fn remove_topics(
+        &mut self,
+        marker: &Marker,
+        connectors: &[Connector],
+        group: String,
+    ) -> Result<(), CommandError> {
+        let log = ClusterInspector(of_server(self.api, None).await?);
+        let others = self.topology_without(connectors, &marker.sink).await?;
+        let mut verdicts = judge_topics(&log, &claims_of(marker), others, &[group].into()).await?;
+
+        let delete = async |topic: &str| Ok(log.0.admin.delete_topic(topic).await.map(drop)?);
+        delete_topics(&mut verdicts, delete).await?;
+
+        let deleted: Vec<_> = verdicts.deletable.keys().map(String::as_str).collect();
+        if !deleted.is_empty() {
+            self.log.say("topics", &format!("{} deleted", deleted.join(", ")));
+        }
+        for warning in verdicts.warnings(self.api) {
+            self.log.warn(&warning);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the topics of a pipeline that was cut over. Its marker proves that its source has run.
+fn claims_of(marker: &Marker) -> TopicClaims {
+    let mut claims = TopicClaims::default();
+    claims.connectors.insert(marker.connector.clone());
+    claims.has_run = true;
+    claims.add_trail(&marker.trail);
+    claims
+}
+
+fn settings_of(config: &Value) -> Settings {
+    let members = config.as_object().into_iter().flatten();
+    members.map(|(key, value)| (key.clone(), plain(value))).collect()
 }

@@ -217,6 +217,22 @@ async fn finish_keeps_a_trail_with_another_reader_or_a_later_change() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn finish_keeps_a_trail_that_a_pattern_matches() {
+    let world = cut_over().await;
+    world.state().add_running("archive", json!({ "topics.regex": "sh.p" }));
+    assert_eq!(refusal(&world, "--finish").await, CUTOVER_REFUSED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn finish_keeps_a_slot_that_the_source_took_over() {
+    let world = cut_over().await;
+    world.state().connector("shop").config["slot.adopt"] = json!("stream");
+    cutover(&world, "--finish").await.unwrap();
+    assert!(world.state().connectors.is_empty());
+    assert!(!world.state().has_call("DELETE /connectors/shop?release=true"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repeat_completes_a_removal_that_crashed_at_any_call() {
     for point in 0.. {
         let world = cut_over().await;
