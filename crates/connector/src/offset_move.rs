@@ -5,13 +5,14 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::remedy::OffsetEdit;
+use crate::remedy::internal::DISCARDS;
 use crate::{ConnectorError, ErrorKind, Hw, OffsetDecision, SourceOffset};
 
 /// Returns the suggested fix for a connector that cannot resume from its offset: the text `goal`,
-/// followed by the command that plans a new snapshot.
+/// followed by a warning and the command that plans a new snapshot.
 pub fn start_over_remedy(goal: &str) -> String {
     let plan = OffsetEdit::start_over().action();
-    format!("{goal} (this prints the plan and the command that applies it): {plan}")
+    format!("{goal}, {DISCARDS} (this prints the plan and the command that applies it): {plan}")
 }
 
 /// The target to which an operator moves a connector's stored offset.
@@ -141,7 +142,8 @@ impl MovePlan {
     pub fn starting_over(has_snapshot: bool) -> Self {
         let (again, skipped) = if has_snapshot {
             (
-                "Every row of the captured tables is delivered again by a new snapshot.",
+                "Every row of the captured tables is delivered again by a new snapshot. It discards the rows \
+                 that only a copy has.",
                 "Undelivered changes arrive only as the current rows, so consumers miss their deletes.",
             )
         } else {

@@ -169,6 +169,12 @@ pub trait SourceKind {
         None
     }
 
+    /// Returns true if a source with this stored offset has no position yet, so that no error can
+    /// mean that its history has changed.
+    fn lacks_position(&self, _offset: Option<&crate::SourceOffset>) -> bool {
+        false
+    }
+
     /// Returns true if, with this stored offset, the source reports [`LostPosition::Expired`] only
     /// after it has ruled out a restore.
     fn proves_history(&self, _offset: &crate::SourceOffset) -> bool {

@@ -3,8 +3,9 @@
 use std::io::{Error, ErrorKind as Io};
 use std::path::Path;
 
+use highwater_connector::remedy::OffsetEdit;
 use highwater_connector::remedy::RESTART_CONNECTOR;
-use highwater_connector::{ConnectorError, ErrorKind, start_over_remedy};
+use highwater_connector::{ConnectorError, ErrorKind};
 
 /// Converts an I/O error on a file. Permission errors and unsuitable paths stop the task, and other
 /// errors are retried.
@@ -33,6 +34,13 @@ pub(crate) fn failed(path: &Path, what: &str, error: &Error) -> ConnectorError {
     }
 }
 
+/// Adds the command that plans a new start. Unlike a snapshot, it removes nothing from a copy.
+fn with_plan(goal: &str) -> String {
+    let plan = OffsetEdit::start_over().action();
+
+    format!("{goal} (this prints the plan and the command that applies it): {plan}")
+}
+
 /// Returns the error for a file that is shorter than the position already read.
 pub(crate) fn truncated(path: &Path, position: u64, length: u64) -> ConnectorError {
     ConnectorError::stop(
@@ -43,7 +51,7 @@ pub(crate) fn truncated(path: &Path, position: u64, length: u64) -> ConnectorErr
              so the connector cannot tell which lines it has already read",
             path.display()
         ),
-        start_over_remedy("restore the file, or read the new file from the beginning"),
+        with_plan("restore the file, or read the new file from the beginning"),
     )
 }
 
@@ -56,7 +64,7 @@ pub(crate) fn replaced(path: &Path, position: u64) -> ConnectorError {
             "{} was replaced by another file after it was read to its end at byte {position}",
             path.display()
         ),
-        start_over_remedy("read the new file from the beginning"),
+        with_plan("read the new file from the beginning"),
     )
 }
 
@@ -109,7 +117,7 @@ pub(crate) fn offset_invalid(offset: &str) -> ConnectorError {
         "FILE_OFFSET_INVALID",
         ErrorKind::Position,
         format!("the stored offset {offset} has no position that is a non-negative integer"),
-        start_over_remedy("set a byte position with --to, or read the file from the beginning"),
+        with_plan("set a byte position with --to, or read the file from the beginning"),
     )
 }
 

@@ -23,6 +23,7 @@ pub mod code {
     pub const UNPROVEN: &str = "MYSQL_HISTORY_UNPROVEN";
     pub const RESET: &str = "MYSQL_LOG_RESET";
     pub const UNLOGGED: &str = "MYSQL_UNLOGGED_TRANSACTIONS";
+    pub const RESTORED: &str = "MYSQL_DUMP_RESTORED";
     pub const DOUBT: &str = "MYSQL_HISTORY_DOUBTFUL";
     pub const STALLED: &str = "MYSQL_SOURCE_STALLED";
     pub const OTHER_SERVER: &str = "MYSQL_OTHER_SERVER";

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{BY_ITSELF, ConnectorError, ErrorKind};
 use thiserror::Error;
 
@@ -11,6 +12,9 @@ pub(crate) const OFFSET_SKIPPED: &str = "OFFSET_SKIPPED";
 
 /// Code that replaces CDC-5001 after RESETLOGS, for a source that has a recovery policy.
 pub(crate) const RESETLOGS: &str = "ORACLE_RESETLOGS";
+
+/// Code that replaces CDC-5001 for a database with another DBID, for a source that has a recovery policy.
+pub(crate) const OTHER_DATABASE: &str = "ORACLE_OTHER_DATABASE";
 
 /// A stable error code. Each identifies one condition and has a page in the reference.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -169,7 +173,7 @@ impl From<OracleError> for ConnectorError {
 /// Returns the remedy text that tells the operator to discard the stored position.
 pub(crate) fn start_over() -> String {
     format!(
-        "start over, with a new snapshot if cdc.snapshot.mode takes one: {steps}",
+        "start over, with a new snapshot if cdc.snapshot.mode takes one, {DISCARDS}: {steps}",
         steps = Action::DeleteOffsets.while_stopped()
     )
 }
@@ -182,7 +186,7 @@ pub(crate) fn reread_remedy() -> String {
     format!(
         "restore the archived logs since a dictionary build (DBMS_LOGMNR_D), if there was one. With \
          per-table topics, list the table in cdc.tables.exclude until mining has passed the DDL. On a \
-         trail, replace the table's undecodable changes with a snapshot of that table: {reread}",
+         trail, replace the table's undecodable changes with a snapshot of that table, {DISCARDS}: {reread}",
         reread = reread_action()
     )
 }

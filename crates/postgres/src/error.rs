@@ -110,6 +110,8 @@ pub mod code {
     pub const TIMELINE: &str = "PG_TIMELINE_FORKED";
     /// The server's WAL has other transactions than those that were delivered.
     pub const REWOUND: &str = "PG_HISTORY_REWRITTEN";
+    /// Captured tables were replaced from a dump.
+    pub const RESTORED: &str = "PG_DUMP_RESTORED";
     /// The server holds committed changes back.
     pub const STALLED: &str = "PG_SOURCE_STALLED";
     /// The stored position is after the end of the server's WAL.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{
     ConnectorError, ErrorKind, Generation, Hw, LogRecord, SinkContext, TopicPartition,
 };
@@ -92,7 +93,7 @@ impl Applied {
         let remedy = format!(
             "if the other server has replaced this one, remove the pipeline here without dropping \
              its slot. To take the target back, stop the other server; then {steps}. Then request a \
-             snapshot of the source's tables",
+             snapshot of the source's tables, {DISCARDS}",
             steps = Action::DeleteOffsets.while_stopped()
         );
         Err(ConnectorError::stop("SINK_SUPERSEDED", ErrorKind::Position, what, remedy)

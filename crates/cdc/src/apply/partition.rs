@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Begin, ConnectorError, ErrorKind, Hw, LogRecord, TopicPartition};
 
 use super::{Applied, LastRecord};
@@ -17,7 +18,7 @@ impl PositionLost {
     pub fn stop(self, code: &'static str) -> ConnectorError {
         let remedy = format!(
             "apply what the log still has: {steps}. Then request a snapshot of the source's \
-             tables, which repairs the copy",
+             tables to repair the copy, {DISCARDS}",
             steps = Action::DeleteOffsets.while_stopped()
         );
         ConnectorError::stop(code, ErrorKind::Position, self.0, remedy)

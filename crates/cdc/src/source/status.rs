@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::for_stale_tables;
 use highwater_connector::{Fact, StaleTable};
 
 /// The maximum number of warnings shown in a task's status. All warnings are written to the
@@ -133,8 +134,9 @@ impl Status {
 }
 
 fn stale_warning(StaleTable { table, reason }: &StaleTable) -> String {
+    let remedy = for_stale_tables([reason.as_str()], Action::snapshot(table));
+
     format!(
-        "{table} is stale: {reason}; consumers' copies are stale until you run: {snapshot}",
-        snapshot = Action::snapshot(table)
+        "{table} is stale: {reason}; consumers' copies are stale until it is read again. Do: {remedy}"
     )
 }

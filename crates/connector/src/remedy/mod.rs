@@ -15,6 +15,7 @@
 //! ```
 
 mod action;
+mod discard;
 mod offset_edit;
 mod reader;
 mod steps;
@@ -26,3 +27,9 @@ pub use steps::{
     AS_ADMINISTRATOR, NEXT_STEP, Phrase, RESTART_CONNECTOR, RESTART_TASK, Subcommand, TASK_RETRIES,
     alternatives, before_restart, followed_by, steps, with_recovery, with_restart_command,
 };
+
+/// Items for Highwater's other crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::discard::{DISCARDS, for_stale_tables, is_doubt};
+}

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use highwater_api::snapshots::SnapshotCause;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_verify::Database;
 use http::Method;
 use serde_json::Value;
@@ -196,7 +197,11 @@ impl TargetCheck for Refill<'_> {
         let tables: Vec<_> = problems.keys().cloned().collect();
         if !self.may_refill || self.refilled.is_some() {
             let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
-            let mut remedy = format!("run highwater snapshot {} {}", names.source, words.join(" "));
+            let mut remedy = format!(
+                "take a snapshot, {DISCARDS}: highwater snapshot {} {}",
+                names.source,
+                words.join(" ")
+            );
             if *problem == Defect::CheckpointLost {
                 remedy = format!(
                     "if the target is a folder, run this command on the server's machine; otherwise {remedy}"

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_cdc::apply::is_source_envelope;
 use highwater_cdc::decode::{ChangeEvent, Operation, stated_format};
 use highwater_cdc::schema::{SchemaAction, SchemaChange};
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{
     ConnectorError, ErrorKind, Fact, Generation, LogRecord, SinkContext, SinkRecord,
     TopicPartition, schema_topic,
@@ -248,7 +249,7 @@ impl Narrower {
             warnings.extend(unfilled.iter().take(MAX_WARNINGS).map(|table| {
                 format!(
                     "table {table} or one of its columns is newly selected, and has no snapshot yet; unless \
-                     the source is reading it, fill it with highwater snapshot"
+                     the source is reading it, fill it with a snapshot, {DISCARDS}: highwater snapshot"
                 )
             }));
         }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::connector::Connectors;
 use highwater_control::error::CommandError;
 use highwater_control::kind::{Refill, TargetCheck, TargetState, incomplete};
@@ -63,7 +64,7 @@ impl TargetCheck for Published<'_> {
             if self.waited >= TIMEOUT {
                 let what = format!("the copy of {table} still waits for the end of a snapshot");
                 let remedy = format!(
-                    "run highwater snapshot {} {}",
+                    "take a snapshot, {DISCARDS}: highwater snapshot {} {}",
                     shell_word(names.source),
                     shell_word(&table)
                 );

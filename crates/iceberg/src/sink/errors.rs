@@ -84,7 +84,8 @@ pub(super) fn partition_lost(source: &str, field: &str) -> ConnectorError {
         "the copy of {source} is partitioned by {field}, whose column was dropped, excluded or retyped, or whose name another column has taken"
     );
     let remedy = format!(
-        "make {} name only columns that are still copied, drop the Iceberg table, and run {RESTART}; then request a snapshot of {source}",
+        "make {} name only columns that are still copied, drop the Iceberg table with all its rows, \
+         and run {RESTART}; then request a snapshot of {source}",
         table_key(source, "partition.by")
     );
     stop(INVALID, what, remedy)

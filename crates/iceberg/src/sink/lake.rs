@@ -194,7 +194,7 @@ impl Lake {
                 let rename =
                     Action::set(&table_key(source, "name"), format!("{}_2", table.name.name));
                 let remedy = format!(
-                    "give it another name: {rename}; or drop that table, and run {RESTART}"
+                    "give it another name: {rename}; or drop that table with all its rows, and run {RESTART}"
                 );
                 return Err(stop(TAKEN, what, remedy));
             }
@@ -211,7 +211,7 @@ impl Lake {
             Some(own) => return Ok(own),
         };
         let remedy = format!(
-            "use other namespaces: {}; or drop that table, and run {RESTART}",
+            "use other namespaces: {}; or drop that table with all its rows, and run {RESTART}",
             Action::set(NAMESPACE, format!("{}_{SOURCE_SCHEMA}", self.settings.state_table().name))
         );
         Err(stop(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Fact, Retry, name_part};
 use highwater_destination::Reporter;
 use highwater_destination::internal::{SWEPT_ROWS_FACT, kept_rows_facts};
@@ -145,7 +146,10 @@ impl<'a> Status<'a> {
             true => {
                 "undo that with highwater pipeline repair; if no rows differ, run highwater snapshot"
             }
-            false => "unless the source is reading it again, repair it with highwater snapshot",
+            false => &format!(
+                "unless the source is reading it again, repair it \
+                 with a snapshot, {DISCARDS}: highwater snapshot"
+            ),
         };
         self.warnings.push(format!("table {name} {cause}{others}; {remedy}"));
         self.incomplete.extend(all.iter().map(|(name, ..)| name.as_str()));
@@ -171,7 +175,7 @@ impl<'a> Status<'a> {
         if let [name, others @ ..] = &overdue[..] {
             self.warnings.push(format!(
                 "readers get an earlier version of table {name}{} until the source has checked or read it; \
-                 if the source runs and reads no table, run highwater snapshot",
+                 if the source runs and reads no table, take a snapshot, {DISCARDS}: highwater snapshot",
                 and_others(others.len(), "are held")
             ));
         }
@@ -200,7 +204,7 @@ fn idle_settings(lake: &Lake) -> impl Iterator<Item = String> {
             {
                 return None;
             }
-            true => "applies only at creation; drop the Iceberg table, and request a snapshot",
+            true => "applies only at creation; drop the Iceberg table with all its rows, and request a snapshot",
         };
         Some(format!("{} {problem}", table_key(table, "*")))
     });

@@ -22,11 +22,16 @@ use lexer::Lexer;
 pub(crate) use lexer::names_in;
 use parser::Parser;
 
+/// The bits of a session's options that stand for `foreign_key_checks=0` and `unique_checks=0`.
+const UNCHECKED_KEYS: u64 = (1 << 26) | (1 << 27);
+const NO_AUTO_VALUE_ON_ZERO: u64 = 1 << 19;
+
 /// A binlog query event, which holds the text of one SQL statement.
 #[derive(Debug, Default)]
 pub(crate) struct Query<'a> {
     pub(crate) thread: u64,
     pub(crate) database: String,
+    options: u64,
     sql_mode: u64,
     /// The collation id of the statement's text.
     pub(crate) collation: u64,
@@ -52,16 +57,23 @@ impl<'a> Query<'a> {
             reader.0.into()
         };
         let mut query = Self { thread, database, text, ..Self::default() };
-        // Status variables have no lengths, but the two that matter come early.
+        // Status variables have no lengths, but the three that matter come early.
         loop {
             match status.byte() {
-                Ok(0 | 3) => drop(status.take(4)?),
+                Ok(0) => query.options = status.le(4)?,
+                Ok(3) => drop(status.take(4)?),
                 Ok(1) => query.sql_mode = status.le(8)?,
                 Ok(6) => drop(status.prefixed(1)?),
                 Ok(4) => query.collation = status.le(6)? & 0xFFFF,
                 _ => return Ok(Some(query)),
             }
         }
+    }
+
+    /// Returns true if the session has the settings with which the output of `mysqldump` and
+    /// `mariadb-dump` begins. Migration tools set some of them, but not all.
+    pub(crate) const fn is_of_dump(&self) -> bool {
+        self.options & UNCHECKED_KEYS == UNCHECKED_KEYS && self.sql_mode == NO_AUTO_VALUE_ON_ZERO
     }
 
     /// Returns the statement's text if the server wrote the statement itself, and `None` if a

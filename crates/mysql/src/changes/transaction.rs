@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::debezium::Signal;
 use highwater_cdc::source::Command;
 use highwater_cdc::{Cell, Op};
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind, NO_CASCADE_HEADER};
 use highwater_database::mysql::reader::lossy;
 
@@ -262,7 +263,7 @@ fn unknown_event(open: &Open, kind: u8) -> ConnectorError {
         ErrorKind::Data,
         format!("the transaction at {} has {what}", open.start),
         format!(
-            "skip the transaction, and then request a snapshot of the tables that it changed: {}",
+            "skip the transaction, and then request a snapshot of the tables that it changed, {DISCARDS}: {}",
             skip_to(&open.end)
         ),
     )

@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use crate::binlog::transaction::{Body, Ending, Transaction};
@@ -109,7 +110,7 @@ fn unknown(xid: &str, end: &Location) -> ConnectorError {
         ErrorKind::Data,
         format!("XA transaction {xid} committed at {end}, but the file with its rows was purged"),
         format!(
-            "skip the commit, and then request a snapshot of the tables that it changed: {}",
+            "skip the commit, and then request a snapshot of the tables that it changed, {DISCARDS}: {}",
             skip_to(end)
         ),
     )

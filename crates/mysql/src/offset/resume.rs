@@ -3,6 +3,7 @@
 
 use highwater_cdc::source::StoredOffset as _;
 use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::{Gtids, Location, Offset, Start};
@@ -219,7 +220,7 @@ impl ServerLog {
         };
         Some(format!(
             "{}: the connector continued after {} by its GTIDs; if {cause} \
-             in between, changes may be missing, so request a snapshot of the tables",
+             in between, changes may be missing, so request a snapshot of the tables, {DISCARDS}",
             code::PURGED,
             offset.position_text()
         ))

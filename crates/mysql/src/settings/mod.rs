@@ -30,6 +30,8 @@ pub struct Settings {
     pub(crate) snapshot_threads: usize,
     /// Whether the pipeline may recover from a lost position by itself.
     pub(crate) recovers: bool,
+    /// Whether a person decides after the restore of a dump, as in a pipeline by default.
+    pub(crate) stops_at_restore: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
     pub(crate) follows_loss: bool,
     /// Whether changes are delivered before the first snapshot has reached their rows.
@@ -61,8 +63,13 @@ impl Settings {
         {
             modes.time = TimeMode::AdaptiveMicros;
         }
+        let stops_at_restore =
+            config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "always")
+                && !shared.snapshot.may_start_over()
+                && !shared.is_per_table;
         Ok(Self {
             shared,
+            stops_at_restore,
             login: login(config),
             server_id: u32::try_from(config.int("database.server.id")).ok().filter(|id| *id > 0),
             filter,

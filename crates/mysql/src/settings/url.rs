@@ -27,7 +27,8 @@ impl SourceKind for Url {
     fn lost_position(&self, code: &str) -> Option<LostPosition> {
         match code {
             "MYSQL_LOG_PURGED" => Some(LostPosition::Expired),
-            "MYSQL_HISTORY_UNPROVEN"
+            "MYSQL_DUMP_RESTORED"
+            | "MYSQL_HISTORY_UNPROVEN"
             | "MYSQL_LOG_RESET"
             | "MYSQL_POSITION_AHEAD"
             | "MYSQL_UNLOGGED_TRANSACTIONS" => Some(LostPosition::HistoryChanged),

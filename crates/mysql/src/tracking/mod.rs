@@ -3,7 +3,7 @@
 //!
 //! `statements` applies logged DDL, `maps` finds the columns of row events, and `listing` compares
 //! the stored tables with the dictionary. `known` and `plan` hold their decisions. `describe` and
-//! `stale` tell consumers about the results.
+//! `stale` tell consumers about the results. `restore` recognizes the statements of a dump.
 
 mod cascades;
 mod describe;
@@ -13,6 +13,7 @@ mod listing;
 mod maps;
 mod plan;
 mod renewal;
+mod restore;
 mod stale;
 mod state;
 mod statements;

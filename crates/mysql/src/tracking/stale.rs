@@ -9,6 +9,7 @@ use highwater_cdc::schema::CHANGES_REPLACED;
 use highwater_cdc::settings::ChangeHandling;
 use highwater_cdc::source::{CapturedTables as _, Ending, NoRow, Outcome};
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::{Captured, Cursor, Job, Reach, Tracker, restart};
@@ -69,7 +70,7 @@ impl Stale {
 
     fn into_error(self) -> ConnectorError {
         let command = Action::set("table.change.handling.mode", "snapshot");
-        let mut remedy = format!("to read such tables again: {command}");
+        let mut remedy = format!("to read such tables again, {DISCARDS}: {command}");
         remedy.extend(self.prevention.map(|step| format!("; to prevent this, {step}")));
         ConnectorError::stop(self.code, ErrorKind::Data, self.what, remedy)
     }

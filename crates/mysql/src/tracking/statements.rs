@@ -11,10 +11,11 @@ use highwater_connector::TableDescription;
 use super::known::Settled;
 use super::listing::described_table;
 use super::plan::{Consumers, DdlOutcome, Plan, TableChange};
+use super::restore::{restored, sign_of_restore};
 use super::stale::{Stale, end_jobs, is_withheld, note_merged, queue_first};
 use super::{Cursor, Known, Tracker, restart};
 use crate::binlog::event::Event;
-use crate::binlog::statement::Effect;
+use crate::binlog::statement::{Effect, Query};
 use crate::catalog::{DictionaryLookup, Outlook};
 use crate::error::{Result, code};
 use crate::name::TableName;
@@ -55,6 +56,9 @@ impl Tracker {
         let Some((text, effects)) = self.catalog.statement(event, &open.start).await? else {
             return Ok(());
         };
+        if cx.settings.stops_at_restore {
+            check_restore(cx, event, &effects, &open.start).await?;
+        }
         let (mut plan, mut writes, mut has_values) = (Plan::default(), Vec::new(), false);
         for (name, effect) in effects {
             if matches!(effect, Effect::Write | Effect::WriteColumn(_) | Effect::Call) {
@@ -362,6 +366,22 @@ impl Tracker {
         }
         resolved.change
     }
+}
+
+/// Fails before a statement that begins the restore of a dump, and stores all that precedes it.
+async fn check_restore(
+    cx: &mut Context,
+    event: &Event,
+    effects: &[(TableName, Effect)],
+    place: &Location,
+) -> Result<()> {
+    let is_of_dump = Query::read(event).ok().flatten().is_some_and(|query| query.is_of_dump());
+    let history = &cx.output.history;
+    let delivered = cx.state.tables().keys().filter(|name| history.knows(&name.to_string()));
+    let Some(sign) = sign_of_restore(effects, is_of_dump, delivered) else { return Ok(()) };
+
+    cx.checkpoint_and_wait().await?;
+    Err(restored(&sign, place))
 }
 
 /// Adds the constant defaults of new columns to the `ddl` record that was just written. Returns true if

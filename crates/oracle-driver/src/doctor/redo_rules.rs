@@ -1,6 +1,7 @@
 //! The `highwater doctor` checks that redo logs are kept long enough (DOC-9, DOC-10, DOC-20, DOC-23
 //! and DOC-24), and that the redo at the connector's stored position still exists.
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{CONNECTOR_NAME, Finding, Severity};
 use highwater_oracle::mining::inventory;
 use highwater_oracle::position::Lanes;
@@ -39,8 +40,8 @@ fn gone(case: &RuleInput<'_>) -> Option<Finding> {
          {first}"
     );
     let remedy = format!(
-        "restore the logs with RMAN, or run: highwater oracle resnapshot {CONNECTOR_NAME} --all --reason \
-         \"redo is gone\""
+        "restore the logs with RMAN, or read all tables again, {DISCARDS}: highwater oracle \
+         resnapshot {CONNECTOR_NAME} --all --reason \"redo is gone\""
     );
     Some(stop(OracleError::new(Code::LogPurged, what, remedy)))
 }

@@ -1,6 +1,7 @@
 //! Errors for rows that cannot be delivered. They name the table and column, but never a value.
 
 use highwater_cdc::ValueError;
+use highwater_connector::remedy::internal::DISCARDS;
 
 use super::shape::Shape;
 use super::value::form::LiteralError;
@@ -91,7 +92,7 @@ pub(crate) fn half_a_key(shape: &Shape) -> OracleError {
         format!(
             "{}. The redo that is already written stays incomplete. With per-table topics, set \
              cdc.on.decode.error=dlq and request a snapshot of the table. On a trail, replace its \
-             changes with a snapshot of that table: {}",
+             changes with a snapshot of that table, {DISCARDS}: {}",
             shape.table.alter("ADD SUPPLEMENTAL LOG DATA (ALL) COLUMNS"),
             crate::error::reread_action()
         ),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_connector::SourceRecord;
+use highwater_connector::remedy::internal::DISCARDS;
 
 use super::heartbeat::now_ms;
 use super::output::RecordOutput;
@@ -39,7 +40,7 @@ impl<O: RecordOutput> Engine<O> {
             self.warn_until_restart(format!(
                 "transaction {key}, and possibly others, began before cdc.start.scn={start} and committed \
                  after it, so changes before that SCN are missing; unless a previous connector delivered \
-                 them, request a snapshot of the captured tables"
+                 them, request a snapshot of the captured tables, {DISCARDS}"
             ));
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::remedy::{OffsetEdit, RESTART_CONNECTOR};
 
 use crate::model::row::{ObjectId, Operation, RedoRow};
@@ -344,7 +345,7 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
             format!("redo of thread {} is missing at SCN {}: {info}", at.thread, at.scn),
             &format!(
                 "restore the logs around that SCN and {RESTART_CONNECTOR}; or skip the missing \
-                 redo, and then request a snapshot of all tables: {skip}",
+                 redo, and then request a snapshot of all tables, {DISCARDS}: {skip}",
                 skip =
                     OffsetEdit::resume_at_scn(at.scn.next()).allow_skip().because("missing redo")
             ),

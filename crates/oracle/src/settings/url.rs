@@ -56,6 +56,9 @@ impl SourceKind for Url {
         if code == crate::error::RESETLOGS {
             return Some(LostPosition::HistoryChanged);
         }
+        if code == crate::error::OTHER_DATABASE {
+            return Some(LostPosition::OtherServer);
+        }
         let is_lost = [Code::LogGap, Code::LogPurged].iter().any(|lost| lost.text() == code);
         is_lost.then_some(LostPosition::Expired)
     }

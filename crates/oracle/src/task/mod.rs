@@ -86,8 +86,10 @@ impl OracleTask {
         };
         match why {
             Some(Stopped::Failed(error)) => {
-                if error.code == Code::Topology && self.has_new_incarnation().await {
-                    return ConnectorError { code: crate::error::RESETLOGS, ..error.into() };
+                if error.code == Code::Topology
+                    && let Some(code) = self.code_of_new_identity().await
+                {
+                    return ConnectorError { code, ..error.into() };
                 }
                 error.into()
             }
@@ -97,19 +99,22 @@ impl OracleTask {
         }
     }
 
-    /// Returns true if the source has a recovery policy, and its database was opened with RESETLOGS
-    /// after the position. CDC-5001 alone also stands for causes that leave the position usable.
-    async fn has_new_incarnation(&self) -> bool {
-        let Some(stored) = self.identity.filter(|_| self.settings.has_recovery_policy) else {
-            return false;
-        };
+    /// Returns the code for a database that was replaced or opened with RESETLOGS after the position, if
+    /// the source has a recovery policy. CDC-5001 also stands for causes that leave the position usable.
+    async fn code_of_new_identity(&self) -> Option<&'static str> {
+        let stored = self.identity.filter(|_| self.settings.has_recovery_policy)?;
         let (settings, sessions) = (Arc::clone(&self.settings), Arc::clone(&self.sessions));
         let identify = move || {
             let asked = session_factory::ask(&*sessions, &settings, |session| session.database());
             asked.map(|(_, database)| database.identity)
         };
-        let found = session_factory::aside(identify).await;
-        found.is_ok_and(|found| found.dbid == stored.dbid && found != stored)
+        let found = session_factory::aside(identify).await.ok().filter(|found| *found != stored)?;
+
+        Some(if found.dbid == stored.dbid {
+            crate::error::RESETLOGS
+        } else {
+            crate::error::OTHER_DATABASE
+        })
     }
 
     /// Returns a replacement for a stored offset that another connector may have written, or `None`

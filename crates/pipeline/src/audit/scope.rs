@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_cdc::baseline::{ReadState, SourceTables};
+use highwater_connector::remedy::internal::is_doubt;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::selection::qualified;
 use highwater_control::text::{items, plain};
@@ -27,9 +28,7 @@ pub(super) fn admit(pipeline: &Pipeline, captured: &SourceTables) -> Result<(), 
 pub(crate) fn doubted_tables(status: &Value) -> BTreeMap<String, String> {
     let stale = items(&status["tasks"][0]["highwater"]["stale_tables"]).iter();
     let stale = stale.map(|entry| (plain(&entry["table"]), plain(&entry["reason"])));
-    // Such a reason begins with its error code.
-    let is_doubt = |code: &str| code.ends_with("_HISTORY_DOUBTFUL");
-    stale.filter(|(_, reason)| reason.split(':').next().is_some_and(is_doubt)).collect()
+    stale.filter(|(_, reason)| is_doubt(reason)).collect()
 }
 
 /// Returns true if the source has no read of the `wanted` tables queued, and no unread request.

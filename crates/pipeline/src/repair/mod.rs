@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use highwater_api::repair::TableRepair;
 use highwater_cdc::repair::Repair;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::endpoint::STATEMENT_TIMEOUT;
 use highwater_control::error::{CommandError, Exit};
 use highwater_control::selection::qualified;
@@ -87,7 +88,8 @@ pub async fn plan(server: &impl AuditServer, findings: &Findings) -> Result<Plan
     } else if let Some(reason) = scope::obstacle(&pipeline, &seen.captured) {
         let source = shell_word(&pipeline.source.name);
         let what = format!("the copy may differ on purpose, because {reason}");
-        let remedy = format!("to copy a table again, run highwater snapshot {source} TABLE");
+        let remedy =
+            format!("to copy a table again, {DISCARDS}, run highwater snapshot {source} TABLE");
         return Err(refused(what, remedy));
     }
     let mut plan = Plan::default();

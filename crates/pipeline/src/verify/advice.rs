@@ -1,5 +1,6 @@
 //! Chooses the advice for tables that differ. No I/O.
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_control::connector::{Connector, Pipeline};
 use highwater_control::selection::{qualified, selected};
 use highwater_control::text::shell_word;
@@ -38,7 +39,7 @@ pub(crate) fn advice(pipeline: &Pipeline, tables: &[Listed], different: &[&Table
     if !repairable.is_empty() {
         sentences.push(format!(
             "check with highwater status that the pipeline runs without lag; to copy the rows \
-                 again, run highwater snapshot {} {}",
+                 again, {DISCARDS}, run highwater snapshot {} {}",
             shell_word(&pipeline.source.name),
             repairable.join(" ")
         ));
@@ -100,6 +101,8 @@ pub(super) fn general_advice(different: &[&TableReport]) -> String {
         !report.missing_columns.is_empty() || report.counts[DifferenceKind::Different as usize] > 0
     };
     let has_rows = |report: &&TableReport| report.is_missing || report.counts != [0; 4];
+    let snapshot =
+        format!("to repair other differences, {DISCARDS}, run highwater snapshot CONNECTOR TABLE");
     let sentences = [
         different.iter().any(has_column).then_some(
             "if the pipeline excludes, masks or converts columns, pass its server with --url, or add \
@@ -109,7 +112,7 @@ pub(super) fn general_advice(different: &[&TableReport]) -> String {
         different
             .iter()
             .any(has_rows)
-            .then_some("to repair other differences, run highwater snapshot CONNECTOR TABLE"),
+            .then_some(snapshot.as_str()),
     ];
     sentences.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }

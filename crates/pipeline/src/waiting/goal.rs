@@ -2,6 +2,8 @@
 //! (rule U7).
 
 use highwater_api::snapshots::{SnapshotProgress, SnapshotState, StaleTable, TableSnapshot};
+use highwater_connector::CONNECTOR_NAME;
+use highwater_connector::remedy::internal::for_stale_tables;
 use highwater_control::connector::Connectors;
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
 use highwater_control::error::{CommandError, Exit};
@@ -175,12 +177,12 @@ fn stale(source: &str, entry: &StaleTable) -> CommandError {
 
 fn incomplete(source: &str, table: &str, state: &SnapshotState, reason: &str) -> CommandError {
     let what = format!("the snapshot of {table} is {state}: {reason}");
+    let snapshot = format!("highwater snapshot {source} {}", shell_word(table));
+    let remedy = for_stale_tables([reason], snapshot).replacen(CONNECTOR_NAME, source, 1);
+
     CommandError::new(Exit::Failed, "SNAPSHOT_INCOMPLETE", printable(what.as_bytes()))
         .kept("both connectors, which continue to run")
-        .remedy(format!(
-            "fix the cause, then run highwater snapshot {source} {}",
-            shell_word(table)
-        ))
+        .remedy(format!("fix the cause, then {remedy}"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub(crate) mod inventory;
 pub(crate) mod ownership;
 pub(crate) mod pages;
 pub(crate) mod relation;
+mod restore;
 pub(crate) mod rows;
 pub(crate) mod server;
 mod stamps;

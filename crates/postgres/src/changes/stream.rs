@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater_cdc::task::Signals;
 use highwater_connector::remedy::OffsetEdit;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, Fact, Retry, SourceItem, StaleTable, TaskStore};
 use tokio::time::{Instant, timeout};
 
@@ -17,7 +18,8 @@ use super::input::{Event, Input};
 use crate::catalog::Catalog;
 use crate::client::replication_connection::Session;
 use crate::error::{code, connection};
-use crate::monitor::Watch;
+use crate::monitor::{Watch, restore};
+use crate::name::TableName;
 use crate::offset::lsn::Lsn;
 use crate::offset::{Reached, State, StoredOffset};
 use crate::output::delivery::Delivery;
@@ -254,6 +256,7 @@ impl Stream {
                 Event::Reached(lsn) => self.engine.reached(lsn)?,
                 Event::Cut(size, prefix) => self.engine.cut(prefix, size, items)?,
                 Event::Message(_, Message::Relation(relation)) => {
+                    self.check_restore(&relation).await?;
                     let facts = self.relation_facts(&relation).await?;
                     self.engine.relation(relation, facts);
                 }
@@ -266,6 +269,23 @@ impl Stream {
             }
         }
         Ok(())
+    }
+
+    /// Fails if a dump has created this table. A publication of all tables, or of a schema, sends its
+    /// rows before any catalog check has seen it.
+    async fn check_restore(&mut self, relation: &Relation) -> Result<(), ConnectorError> {
+        let tracker = &self.engine.delivery.tracker;
+        let name = TableName::new(&*relation.schema, &*relation.table);
+        if !self.settings.stops_at_restore || !tracker.is_successor(relation.oid, &name) {
+            return Ok(());
+        }
+
+        let delivered = tracker.delivered_tables();
+        let settings = Arc::clone(&self.settings);
+        let catalog = self.catalog().await?;
+        let (inventory, _) = in_time(Box::pin(catalog.inventory(&settings, None))).await?;
+
+        in_time(Box::pin(restore::check(&settings, catalog, &delivered, &inventory))).await
     }
 
     async fn relation_facts(
@@ -481,7 +501,7 @@ impl Stream {
         error.what = format!("{}; the value is in {}", error.what, self.engine.suspects());
         error.remedy = format!(
             "fix the value in its table, then skip the transaction: {steps}; then read the tables \
-             that it changed with highwater snapshot",
+             that it changed again, {DISCARDS}: highwater snapshot",
             steps = OffsetEdit::default()
                 .set("lsn", Lsn(commit.0 + 1))
                 .remove("commit_lsn")

@@ -5,6 +5,7 @@
 
 pub(crate) mod doctor;
 pub(crate) mod old_values;
+pub(crate) mod restore;
 pub(crate) mod survey;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::catalog::Catalog;
+use crate::error::code;
 use crate::preflight;
 use crate::preflight::plan::{Plan, plan};
 use crate::preflight::retained_wal::{SlotLocation, WalRetention};
@@ -220,6 +222,13 @@ async fn check(
     if let Err(trouble) = preflight::check_publication(settings, &found.0, false) {
         shared.lock().trouble = Some(trouble);
         return Ok(());
+    }
+    match restore::check(settings, &catalog, &files.delivered, &found.0).await {
+        Err(trouble) if trouble.code == code::RESTORED => {
+            shared.lock().trouble = Some(trouble);
+            return Ok(());
+        }
+        checked => checked?,
     }
     let found = survey::withdraw(settings, &catalog, found, &files).await?;
     let (mut inventory, point) = survey::widen(settings, &catalog, found, &files).await?;

@@ -267,7 +267,7 @@ pub(crate) fn table_problems(
         plan.statements(settings, inventory).first().filter(|_| inventory.is_standby)
     {
         let what = format!("publication {} cannot be created on a standby", settings.publication);
-        problems.push(refusal(code::PUBLICATION, what, format!("on the primary: {statement}")));
+        problems.push(publication_needed(what, format!("on the primary: {statement}")));
     }
     (plan, problems)
 }
@@ -306,6 +306,11 @@ fn check_matches(settings: &Settings, inventory: &Inventory) -> Result<(), Conne
         ));
     }
     Ok(())
+}
+
+/// Returns the error for a publication that an administrator must create before the first start.
+fn publication_needed(what: String, remedy: String) -> ConnectorError {
+    ConnectorError { kind: ErrorKind::Configuration, ..refusal(code::PUBLICATION, what, remedy) }
 }
 
 /// Returns the error for a publication that was dropped.

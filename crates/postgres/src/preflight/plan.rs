@@ -5,8 +5,7 @@ use std::collections::HashSet;
 use highwater_connector::ConnectorError;
 
 use super::identity::{self, PUBLISH_GENERATED};
-use super::{keys, publication_gone, refusal, unpublished};
-use crate::error::code;
+use super::{keys, publication_gone, publication_needed, unpublished};
 use crate::inventory::{Inventory, Member, Publication, Table};
 use crate::name::quoted;
 use crate::settings::{Autocreate, Settings};
@@ -71,7 +70,7 @@ pub(crate) fn plan(
             // Publishing a table without a replica identity would make its UPDATE and DELETE fail.
             let tables = missing.filter(is_safe).map(|it| it.oid).collect();
             let sql = Plan::Create(tables).statements(settings, inventory);
-            Err(refusal(code::PUBLICATION, what, sql.join("; ")).fixed_by(sql))
+            Err(publication_needed(what, sql.join("; ")).fixed_by(sql))
         }
         (Autocreate::AllTables, None) => Ok(Plan::CreateForAll),
         (Autocreate::AllIfSafe, None)

@@ -3,6 +3,7 @@
 //!
 //! See rule P3 in `docs/reference/invariants.md`.
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::remedy::{OffsetEdit, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 use highwater_database::standard_literal;
@@ -238,7 +239,7 @@ pub(crate) fn slot_without_offset(name: &str, slot: &Slot) -> ConnectorError {
         ),
         format!(
             "choose another slot.name; or set slot.adopt=stream to resume from that position, or \
-                 slot.adopt=resnapshot to drop the slot and start over; or, if the slot is unused: SELECT \
+                 slot.adopt=resnapshot to drop the slot and start over, {DISCARDS}; or, if the slot is unused: SELECT \
                  pg_drop_replication_slot({})",
             standard_literal(name)
         ),

@@ -122,6 +122,8 @@ pub(crate) struct Settings {
     pub(crate) fingerprint: String,
     /// Whether a gap record precedes the snapshots after a start over.
     pub(crate) reports_gaps: bool,
+    /// Whether a person decides after the restore of a dump, as in a pipeline by default.
+    pub(crate) stops_at_restore: bool,
     /// Whether an interrupted first snapshot must not replace any change.
     pub(crate) needs_events: bool,
     /// Whether the first snapshots replace changes that were lost with an earlier connector.
@@ -192,6 +194,11 @@ impl Settings {
             fingerprint: fingerprint(config),
             fetch_size: size(config, "snapshot.fetch.size"),
             reports_gaps: config.given(RECOVERY_POLICY).is_some_and(|policy| policy != "manual"),
+            stops_at_restore: config
+                .given(RECOVERY_POLICY)
+                .is_some_and(|policy| policy != "always")
+                && !source.snapshot.may_start_over()
+                && !source.is_per_table,
             needs_events: config.flag(highwater_cdc::schema::NEED_EVENTS_KEY),
             follows_loss: config.given("recovery.gap.enabled") == Some("true"),
             adopt: match config.text("slot.adopt") {

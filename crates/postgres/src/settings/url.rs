@@ -7,6 +7,8 @@ use highwater_connector::{
 };
 use highwater_database::{ConnectionSettings, DatabaseUrl};
 
+use crate::offset::{State, StoredOffset};
+
 const DATABASE: &str = "database.dbname";
 
 /// The parser for `postgres://` and `postgresql://` connection URLs.
@@ -25,14 +27,22 @@ impl SourceKind for Url {
         match code {
             "PG_SLOT_LOST" => Some(LostPosition::Expired),
             "PG_SLOT_MISSING" => Some(LostPosition::Missing),
-            "PG_HISTORY_REWRITTEN"
+            "PG_DUMP_RESTORED"
+            | "PG_HISTORY_REWRITTEN"
             | "PG_HISTORY_UNPROVEN"
             | "PG_POSITION_AHEAD"
+            | "PG_PUBLICATION_MISSING"
             | "PG_TIMELINE_FORKED" => Some(LostPosition::HistoryChanged),
             "PG_OTHER_SERVER" => Some(LostPosition::OtherServer),
             "PG_POSITION_BEHIND_SLOT" => Some(LostPosition::LogRestored),
             _ => None,
         }
+    }
+
+    fn lacks_position(&self, offset: Option<&SourceOffset>) -> bool {
+        offset.is_none_or(|offset| {
+            StoredOffset::read(offset).is_ok_and(|stored| stored.state == State::Intent)
+        })
     }
 
     fn proves_history(&self, _offset: &SourceOffset) -> bool {
@@ -48,7 +58,7 @@ impl SourceKind for Url {
             "PG_SLOT_WITHOUT_OFFSET" => Some(FindingCause::ForeignPosition(
                 "To resume an earlier run, add its --data-dir or --url. If the slot belongs to another \
                  database, add --name NAME. If the data folder of a replication was lost, add --recover. To \
-                 start over, add --set slot.adopt=resnapshot",
+                 start over, which discards the rows that only a copy has, add --set slot.adopt=resnapshot",
             )),
             _ => None,
         }

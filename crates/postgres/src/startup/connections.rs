@@ -1,10 +1,12 @@
 //! Opens the replication and catalog connections, and identifies the server.
 
-use highwater_connector::{ConnectorError, Retry};
+use highwater_connector::remedy::RESTART;
+use highwater_connector::{CONNECTOR_NAME, ConnectorError, Retry};
 
 use crate::catalog::Catalog;
 use crate::client::replication_connection::{QueryError, Session};
-use crate::error::{sqlstate, unreadable};
+use crate::error::{code, sqlstate, unreadable};
+use crate::offset::StoredOffset;
 use crate::preflight::start_decision::Server;
 use crate::settings::Settings;
 
@@ -25,6 +27,29 @@ impl Connections {
         let server = identify(&mut session).await?;
         let catalog = Catalog::connect(&settings.login).await?;
         Ok(Self { session, catalog, server })
+    }
+
+    /// Opens the connections of a task. If the database of its `stored` offset no longer exists, the
+    /// remedy also covers a restore that has dropped it.
+    ///
+    /// # Errors
+    /// When the server is unreachable or rejects a connection.
+    pub(crate) async fn reopen(
+        settings: &Settings,
+        stored: Option<&StoredOffset>,
+    ) -> Result<Self, ConnectorError> {
+        let database = stored.and_then(|offset| offset.database.as_ref());
+
+        Self::open(settings).await.map_err(|mut error| {
+            if error.code == code::CONFIG && database == Some(&settings.login.database) {
+                error.remedy = format!(
+                    "{}, then {RESTART}; or, if a dump is being restored, wait for its end and run \
+                     highwater pipeline recover {CONNECTOR_NAME}",
+                    error.remedy
+                );
+            }
+            error
+        })
     }
 }
 

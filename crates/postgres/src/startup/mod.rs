@@ -28,7 +28,7 @@ use highwater_connector::{
 use crate::changes::stream::{Opening, Protocol};
 use crate::error::{begin_again, code};
 use crate::inventory::Inventory;
-use crate::monitor::survey;
+use crate::monitor::{restore, survey};
 use crate::name::{TableName, quoted};
 use crate::offset::lsn::Lsn;
 use crate::offset::witness::Witness;
@@ -104,7 +104,7 @@ pub(crate) async fn open(
             return Err(ConnectorError::stop(code::CONFIG, ErrorKind::Configuration, what, remedy));
         }
     }
-    let connections = Connections::open(settings).await?;
+    let connections = Connections::reopen(settings, stored.as_ref()).await?;
     let capacity = connections.catalog.capacity().await?;
     let starter = Starter {
         settings,
@@ -305,6 +305,7 @@ impl Starter<'_> {
             return Ok(HashSet::new());
         }
         tracker.forget_excluded();
+        restore::check(settings, catalog, &tracker.delivered_tables(), inventory).await?;
         if tracker.offset.publication.is_none() {
             tracker.accept_publication(inventory);
         }

@@ -8,11 +8,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{ConnectorError, ErrorKind};
 
 use super::Tracker;
 use super::job::Scope;
+use super::restore::DeliveredTable;
 use super::state::{PublicationState, TableState};
 use super::values::MAYBE_UNLOGGED;
 use crate::error::code;
@@ -65,6 +67,7 @@ pub(crate) struct Files {
     /// The OIDs of the tables that have had a replica identity.
     pub(crate) identified: HashSet<u32>,
     pub(crate) families: Families,
+    pub(crate) delivered: Vec<DeliveredTable>,
 }
 
 /// A table's data file and partition attachment, as recorded by the previous catalog check.
@@ -145,6 +148,7 @@ impl Tracker {
                 .map(|(oid, _)| oid)
                 .collect(),
             families: self.families.clone(),
+            delivered: self.delivered_tables(),
         }
     }
 
@@ -204,7 +208,7 @@ impl Tracker {
                 ErrorKind::Source,
                 drift.reason.clone(),
                 format!(
-                    "to read the table again: {patch}; to continue without a snapshot, use the \
+                    "to read the table again, {DISCARDS}: {patch}; to continue without a snapshot, use the \
                      value warn",
                     patch = Action::set("table.change.handling.mode", "snapshot")
                 ),

@@ -7,7 +7,7 @@
 //! `attribution` decides whether a streamed table is captured, and `families` remembers the former
 //! parents of partitions. `evidence` and `numbering` assign ids to the columns of streamed tables.
 //! `checked` assigns ids to columns that are read from the catalog. `restart` handles a first
-//! snapshot that cannot be resumed.
+//! snapshot that cannot be resumed, and `restore` recognizes tables that a dump has replaced.
 //!
 //! See rule R7 in `docs/reference/invariants.md`.
 
@@ -25,6 +25,7 @@ mod numbering;
 mod renewal;
 mod response;
 pub(crate) mod restart;
+pub(crate) mod restore;
 pub(crate) mod state;
 mod values;
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use highwater_cdc::source::{Command, Ending};
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 
 use super::Tracker;
 use super::compare::{Comparison, Drift, DriftKind, Survey};
@@ -126,7 +127,7 @@ impl Tracker {
         let response = match (scope, is_read) {
             (Scope::Empty, false) => format!("consumers keep the rows of {name}"),
             (_, false) => format!(
-                "consumers' copies are stale until you run: {snapshot}",
+                "consumers' copies are stale until you take a snapshot, {DISCARDS}: {snapshot}",
                 snapshot = Action::snapshot(name)
             ),
             (Scope::Empty, true) => format!("consumers' copies of {name} are emptied"),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{name_part, qualified_name};
 use highwater_control::connector::{Connectors, has_snapshot_rows};
 use highwater_control::endpoint::{Endpoint, STATEMENT_TIMEOUT};
@@ -182,7 +183,8 @@ impl<'a> Copies<'a> {
         if !may_refill || is_archive || appends && !is_lost && !stale.is_empty() {
             let words: Vec<_> = tables.iter().map(|table| shell_word(table)).collect();
             let words = printable(words.join(" ").as_bytes());
-            let mut remedy = format!("run highwater snapshot {connector} {words}");
+            let mut remedy =
+                format!("take a snapshot, {DISCARDS}: highwater snapshot {connector} {words}");
             if is_archive {
                 remedy = format!(
                     "only a backup has the rows that the source deleted. For the others, empty the copy if it \

@@ -69,7 +69,7 @@ pub(super) async fn target(
         found.extend(filled.map(|obstacle| Obstacle {
             what: format!("{} if the source has a table of that name", obstacle.what),
             advice: remedy![
-                "name the source's tables with --tables; or, to accept that, ",
+                "name the source's tables with --tables; or, to discard those rows, ",
                 OVERWRITE
             ],
             ..obstacle

@@ -1,6 +1,7 @@
 //! Handles constraint violations in the target. It classifies the errors, suspends foreign key
 //! checks, and stores rows that are postponed after a unique violation.
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Retry, TopicPartition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -102,7 +103,9 @@ impl Target {
             json if json.is_empty() => Vec::new(),
             json => serde_json::from_str(&json).map_err(|_| {
                 let what = format!("the waiting rows in {TABLES} are not readable");
-                let remedy = format!("run DELETE {parts}; then request a snapshot of all tables");
+                let remedy = format!(
+                    "run DELETE {parts}; then request a snapshot of all tables, {DISCARDS}"
+                );
                 stop(code::TABLE, what, remedy)
             })?,
         };

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use highwater_connector::Retry;
+use highwater_connector::remedy::internal::DISCARDS;
 
 use super::apply::Applier;
 use super::evolution::{Mode, Subject};
@@ -281,7 +282,9 @@ impl Applier {
         {
             let what =
                 format!("after a rename, two source tables would both be copied to table {name}");
-            let remedy = "give them different tables with collection.name.format, and request a snapshot of each";
+            let remedy = format!(
+                "give them different tables with collection.name.format, and request a snapshot of each, {DISCARDS}"
+            );
             return Err(stop(code::TABLE, what, remedy));
         }
         let is_shared = other.is_shared || self.is_written_by_another(shape).await?;

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 
 use highwater_connector::remedy;
+use highwater_connector::remedy::internal::DISCARDS;
 
 use super::{Entry, Item};
 use crate::error::{SinkError, bad_record};
@@ -88,7 +89,7 @@ fn value_lost() -> SinkError {
     let what = "it changes the key and lacks an unchanged value, which cannot be taken from the old row \
                 because the delete is in another partition or is not applied with it";
     let remedy = format!(
-        "skip such records: {}; then request a snapshot of the table, which restores their rows. To prevent \
+        "skip such records: {}; then restore their rows with a snapshot of the table, {DISCARDS}. To prevent \
          this, read a trail, or make the source log whole rows",
         remedy::Action::set("errors.tolerance", "all")
     );

@@ -4,6 +4,7 @@ use highwater_cdc::filter::work_table_notice;
 use highwater_cdc::source::Name as _;
 use highwater_connector::definitions::NOT_CAPTURED;
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, Finding, Severity};
 
 use super::{advice, row_security};
@@ -261,7 +262,7 @@ pub(crate) fn warnings(
             let sql = retire.into_iter().chain([remedy::add_instance(name, newest)]).collect();
             let mut finding = advice(what, "their values are not delivered", database, sql);
             finding.remedy += &format!(
-                "; then, if the status reports the table as stale: {snapshot}",
+                "; then, if the status reports the table as stale, read it again, {DISCARDS}: {snapshot}",
                 snapshot = Action::snapshot(table)
             );
             findings.push(not_captured(finding));

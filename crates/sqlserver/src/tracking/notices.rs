@@ -17,6 +17,7 @@ use highwater_cdc::source::{Job, NoRow, StoredOffset as _, TableJobs};
 use highwater_cdc::task::now_us;
 use highwater_cdc::{Op, Origin};
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, ErrorKind, TableDescription};
 
 use super::state::{Cursor, JobId};
@@ -292,7 +293,7 @@ impl SqlServer {
         match self.settings.source.handling(ChangeHandling::Fail) {
             ChangeHandling::Fail => {
                 let remedy = format!(
-                    "to read the table again: {}; or, to continue without those changes: {}",
+                    "to read the table again, {DISCARDS}: {}; or, to continue without those changes: {}",
                     Action::set("table.change.handling.mode", "snapshot"),
                     Action::set("table.change.handling.mode", "warn")
                 );

@@ -1,6 +1,7 @@
 //! The doctor's finding for a sink that started after retention had deleted part of its trail.
 
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Finding, Severity};
 
 use crate::herder::Herder;
@@ -17,7 +18,8 @@ pub(super) fn examine(herder: &Herder, name: &str) -> Option<Finding> {
         ),
         "the target lacks those changes, because no snapshot has replaced them",
         format!(
-            "if the target needs every row, request a snapshot of the source's tables; then end this warning: {}",
+            "if the target needs every row, request a snapshot of the source's tables, {DISCARDS}; \
+             then end this warning: {}",
             Action::set("begin", "earliest")
         ),
     ))

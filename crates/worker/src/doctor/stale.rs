@@ -1,7 +1,8 @@
 //! The doctor's finding for stale tables: source tables whose downstream copies no longer match the
 //! source.
 
-use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::{DISCARDS, is_doubt};
+use highwater_connector::remedy::{Action, with_recovery};
 use highwater_connector::text::shell_word;
 use highwater_connector::{Finding, Severity, StaleTable};
 use serde_json::Value;
@@ -61,7 +62,7 @@ fn of_sink(task: &Status) -> Option<Finding> {
         fact("warnings")?.clone(),
         "the target differs from the source until a snapshot of the whole table completes",
         format!(
-            "with the source connector's name, run: highwater snapshot SOURCE {}",
+            "take a snapshot, {DISCARDS}, with the source connector's name: highwater snapshot SOURCE {}",
             tables.join(" ")
         ),
     ))
@@ -85,13 +86,21 @@ fn finding(stale: &[StaleTable]) -> Option<Finding> {
         (stale.len() > NAMED).then(|| format!("{} more tables are stale", stale.len() - NAMED)),
     );
     let tables: Vec<_> = named.iter().map(|stale| stale.table.clone()).collect();
+    let mut remedy = Action::Snapshot(tables).to_string();
+    if stale.iter().any(|table| is_doubt(&table.reason)) {
+        remedy = with_recovery(&remedy);
+    }
+
     (!stale.is_empty()).then(|| {
         Finding::new(
             Severity::Warning,
             "TABLE_STALE",
             sentences.join("; "),
-            "consumers' copies differ from the source until a snapshot of the whole table completes",
-            Action::Snapshot(tables).to_string(),
+            format!(
+                "consumers' copies differ from the source until a snapshot of the whole table completes, \
+                 {DISCARDS}"
+            ),
+            remedy,
         )
     })
 }

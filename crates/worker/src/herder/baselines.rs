@@ -15,6 +15,7 @@ use highwater_cdc::repair::Repair;
 use highwater_cdc::rules::{CATALOG_REPORT, RowVersions, SourceCatalog};
 use highwater_cdc::schema::SchemaHistory;
 use highwater_connector::definitions::{Definitions, Detail};
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::shell_word;
 use highwater_connector::{ConnectorError, ErrorKind, Routing, schema_topic};
 use highwater_kafka::{OffsetSpec, OutgoingRecord};
@@ -258,7 +259,7 @@ impl Herder {
         }
         tracing::warn!(
             sink,
-            "the copy of {table} lacks a column's default; fill it with highwater snapshot"
+            "the copy of {table} lacks a column's default; fill it with a snapshot, {DISCARDS}: highwater snapshot"
         );
         trail.lock().await.replaced_defaults.remove(&request);
     }
@@ -490,7 +491,8 @@ fn failed(Source { pipeline, report, .. }: &Source, table: &str) -> ConnectorErr
         "connector {connector} could not provide the current rows of {table} in {ATTEMPTS} attempts: {cause}"
     );
     let remedy = format!(
-        "fix the cause, and start the consumer again after a minute; or first send the table to all consumers: highwater snapshot {} {} --wait",
+        "fix the cause, and start the consumer again after a minute; or first send the table \
+         to all consumers, {DISCARDS}: highwater snapshot {} {} --wait",
         shell_word(connector),
         shell_word(table)
     );

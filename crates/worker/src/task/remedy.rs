@@ -4,7 +4,7 @@ use highwater_connector::remedy::{
     Action, NEXT_STEP, RESTART, TASK_RETRIES, actions, followed_by, steps, with_recovery,
     with_restart_command,
 };
-use highwater_connector::{ConnectorError, LostPosition, Retry};
+use highwater_connector::{ConnectorError, ErrorKind, LostPosition, Retry};
 
 use crate::plan::TaskPlan;
 
@@ -53,7 +53,8 @@ pub(super) fn offer_recovery(plan: &TaskPlan, mut error: ConnectorError) -> Conn
         Some(form) => form.and_then(|form| LostPosition::of(form.kind(), error.code)).is_some(),
         None => error.code.ends_with("_POSITION_LOST"),
     };
-    if is_lost {
+    // At a first start, the same code can report a missing prerequisite.
+    if is_lost && error.kind != ErrorKind::Configuration {
         error.remedy = with_recovery(&error.remedy);
     }
     error
@@ -61,7 +62,7 @@ pub(super) fn offer_recovery(plan: &TaskPlan, mut error: ConnectorError) -> Conn
 
 #[cfg(test)]
 mod tests {
-    use highwater_connector::{BY_ITSELF, ErrorKind};
+    use highwater_connector::BY_ITSELF;
 
     use super::*;
 

@@ -81,12 +81,19 @@ impl Incident {
             && let Some(cause) = LostPosition::of(form.kind(), &failure.code)
         {
             let offset = stored_offset(api, name).await?.as_object().cloned().map(SourceOffset);
+            // Starting over would not end such an error, as when a publication cannot be created.
+            let is_unprepared = cause == LostPosition::HistoryChanged
+                && form.kind().lacks_position(offset.as_ref());
             // A source need not look for a proof unless its pipeline may act on it.
             let is_history_intact = cause == LostPosition::Expired
                 && policy_of(pipeline) != Policy::Manual
                 && offset.is_some_and(|offset| form.kind().proves_history(&offset));
             let is_retried = telling(&status)["state"] == RESTARTING;
-            incident.source = Some(LostSource { cause, failure, is_history_intact, is_retried });
+
+            if !is_unprepared {
+                incident.source =
+                    Some(LostSource { cause, failure, is_history_intact, is_retried });
+            }
         }
         for member in pipeline.members.iter().filter(|member| member.kind != Kind::Stream) {
             let name = member.stored.name.clone();

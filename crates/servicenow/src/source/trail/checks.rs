@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use highwater_cdc::source::Name as _;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ConnectorError, Finding, Severity};
 
 use super::catalog::{self, CLASS, Hierarchy, Observed, UPDATED};
@@ -63,7 +64,9 @@ pub(super) fn missing_field(table: &str, field: &str, others: usize) -> Finding 
         "SNOW_COLUMN_HIDDEN",
         format!("rows of {table} are returned without {field}{others}"),
         "access rules hide these values, so they are not delivered",
-        "grant the user read access to the fields, and request a snapshot of the table",
+        format!(
+            "grant the user read access to the fields, and request a snapshot of the table, {DISCARDS}"
+        ),
     )
 }
 
@@ -73,7 +76,7 @@ pub(super) fn hidden_rows(table: &str, count: usize) -> Option<Finding> {
             "SNOW_ROWS_HIDDEN",
             format!("the instance counted but hid at least {count} rows of {table}"),
             "access rules hide these rows from the user, so they are not delivered",
-            format!("grant the user read access to {table}, and request a snapshot of the table"),
+            format!("grant the user read access to {table}, and request a snapshot of the table, {DISCARDS}"),
         )
     })
 }

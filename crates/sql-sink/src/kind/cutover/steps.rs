@@ -233,7 +233,7 @@ impl SqlCutover<'_> {
             let repair = if is_live {
                 "Correct them there"
             } else {
-                "Correct them in the source, or copy both tables again with highwater snapshot if the source is right"
+                "Correct them in the source, or replace the target's rows of both tables with highwater snapshot if the source is right"
             };
             return Err(refused(
                 &format!("rows of the target violate the foreign key {}", names.join(", and ")),
