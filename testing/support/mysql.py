@@ -11,6 +11,8 @@ from testing.support.paths import MYSQL_SCRIPT
 from testing.support.postgres import Session
 
 CAPTURE, CAPTURE_PASSWORD = "highwater", "capture-password"
+# The output of mysqldump begins with these settings.
+DUMP_SETTINGS = "SET unique_checks = 0, foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO';"
 
 
 class Database:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
-from testing.support.remedy import alternative, missing_from, page_of, steps
+from testing.support.remedy import alternative, missing_from, page_of, steps, unannounced_loss
 from testing.support.server import Server, build
 from testing.support.waiting import wait_until
 
@@ -126,7 +126,7 @@ class PipelineTest(unittest.TestCase):
     def fails(self, code: str) -> str:
         """Waits until the task has failed or keeps retrying with this code, and returns the remedy in its status.
 
-        The code's page must have the remedy's commands.
+        The code's page must have the remedy's commands, and the remedy must announce a loss of rows.
         """
 
         def new_error() -> Any:
@@ -140,6 +140,7 @@ class PipelineTest(unittest.TestCase):
         self.assertEqual(error["code"], code, error)
         missing = missing_from(page_of(code), error["do"], self.name)
         self.assertEqual(missing, [], f"the page of {code} in errors.toml differs from: {error['do']}")
+        self.assertIsNone(unannounced_loss(code, error["do"]), error["do"])
         return str(error["do"])
 
     def paste(self, text: str) -> None:

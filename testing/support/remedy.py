@@ -11,6 +11,11 @@ PAGES = REPOSITORY / "docs" / "reference" / "errors"
 PAGE_COMMAND = re.compile(r"(?:^|`)(highwater [^`#\n]+)", re.MULTILINE)
 
 RECOVER = "highwater pipeline recover"
+# The commands after which a copy loses the rows that its source lacks.
+DISCARDING = re.compile(
+    r"highwater (?:snapshot \S+ (?!--)|oracle resnapshot \S+ --|offsets set \S+ --to snapshot"
+    r"|connector patch \S+ \S*handling\.mode=snapshot|replicate .* --overwrite)"
+)
 SEPARATOR = re.compile(r"[;,.] (?:[oO]r|[tT]o (?:prevent|continue|stop)|Instead|if the error remains)\b")
 STEP = re.compile(
     r"""(?P<shell>\bhighwater\ (?:'[^']*'|\\.|[^;,.)'\n]|[.,](?=\S))+)
@@ -59,6 +64,15 @@ def missing_from(page: str, remedy: str, connector: str) -> list[str]:
         known.add("connector restart")
     commands = [step for kind, step in steps(remedy, connector) if kind == "shell"]
     return sorted({part for command in commands for part in form(command)} - known)
+
+
+def unannounced_loss(code: str, text: str) -> str | None:
+    """Returns the first command of a remedy or page that discards a copy's rows, unless earlier words say so."""
+    found = DISCARDING.search(text)
+    # A file source has no copies.
+    if not found or code.startswith("FILE_") or "discards the rows" in text[: found.start()]:
+        return None
+    return found[0]
 
 
 def page_of(code: str) -> str:

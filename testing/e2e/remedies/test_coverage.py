@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from testing.support.paths import REPOSITORY
-from testing.support.remedy import alternative, missing_from, page_of, steps
+from testing.support.remedy import PAGES, alternative, missing_from, page_of, steps, unannounced_loss
 
 HERE = Path(__file__).resolve().parent
 CATALOG = REPOSITORY / "docs" / "reference" / "errors.toml"
@@ -81,6 +81,11 @@ class Pages(unittest.TestCase):
     def test_keys_must_match_and_values_need_not(self) -> None:
         page = "Run `highwater connector patch shop a.b=1`."
         self.assertEqual(missing_from(page, "highwater connector patch x a.b=2 c.d=3", "x"), ["connector patch c.d"])
+
+    def test_no_page_discards_rows_without_saying_so_first(self) -> None:
+        actions = {page.stem: page_of(page.stem).partition("## What to do")[2] for page in PAGES.glob("*.md")}
+        self.assertTrue(actions["PG_SLOT_MISSING"])
+        self.assertEqual([code for code, text in actions.items() if unannounced_loss(code, text)], [])
 
     def test_the_commands_of_every_stopping_code_can_be_read(self) -> None:
         for code in stopping_codes() | provoked_codes():

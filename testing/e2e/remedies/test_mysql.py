@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from testing.simulators.registry import Registry
-from testing.support.mysql import CAPTURE, CAPTURE_PASSWORD, Database
+from testing.support.mysql import CAPTURE, CAPTURE_PASSWORD, DUMP_SETTINGS, Database
 from testing.support.pipeline_test import PipelineTest, Settings
 
 
@@ -112,6 +112,13 @@ class Running(MysqlTest):
         self.resume()
         self.recover("MYSQL_HISTORY_UNPROVEN")
         self.expect("missed")
+
+    def test_dump_restored(self) -> None:
+        self.start({"recovery.policy": "safe"})
+        self.sql(f"""{DUMP_SETTINGS} DROP TABLE t; CREATE TABLE t (id INT PRIMARY KEY, note TEXT);
+            INSERT INTO t VALUES (1, 'restored')""")
+        self.recover("MYSQL_DUMP_RESTORED")
+        self.expect("restored")
 
     def test_log_reset(self) -> None:
         # The reset log then has no file with the stored name.

@@ -75,6 +75,18 @@ class Oracle(PipelineTest):
         self.resume()
         self.recover("ORACLE_RESETLOGS", "start over")
 
+    def test_other_database_of_a_pipeline(self) -> None:
+        self.simulate()
+        self.create({"recovery.policy": "manual"})
+        self.wait("an offset is stored", self.offset)
+        self.stop()
+        processes.kill(self.database.child)
+        self.simulate(seed=2)
+        self.highwater("connector", "patch", self.name, f"cdc.database.port={self.database.port}")
+        self.resume()
+        self.assertIn("highwater pipeline recover", self.wait("the task fails", lambda: self.task().get("trace")))
+        self.recover("ORACLE_OTHER_DATABASE", "start over")
+
     def test_start_purged(self) -> None:
         self.simulate()
         self.create({"cdc.start.scn": "5"})

@@ -166,6 +166,13 @@ class Setup(SharedServerTest):
         self.recover("PG_PUBLICATION_MISSING")
         self.expect("missed")
 
+    def test_dump_restored(self) -> None:
+        restore = """DROP TABLE t; CREATE TABLE t (id int NOT NULL, note text); INSERT INTO t VALUES (1, 'restored');
+            ALTER TABLE t ADD PRIMARY KEY (id)"""
+        self.while_stopped(f"SET ROLE {self.name}; {restore}", {"recovery.policy": "safe"})
+        self.recover("PG_DUMP_RESTORED")
+        self.expect("restored")
+
     def test_publication_operations(self) -> None:
         self.publish("t WITH (publish = 'update')")
         self.create()
