@@ -25,8 +25,8 @@ pub mod host;
 pub mod kind;
 pub mod login;
 pub mod operator;
-mod refill;
 mod ownership;
+mod refill;
 pub mod remedy;
 pub mod selection;
 pub mod server;
@@ -39,12 +39,12 @@ pub mod units;
 pub mod internal {
     pub use highwater_api::snapshots::SnapshotCause;
 
-    pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
-    pub use crate::server::cutovers::{cut_over_sinks, record_cutover};
     pub use crate::ownership::claims::{TopicClaims, TopicRole, table_topics};
     pub use crate::ownership::inspection::{
         ClusterInspector, GroupReads, LogInspector, delete_topics, judge_topics, refusal_of,
     };
     pub use crate::ownership::verdict::{KeepReason, RecordAuthor, TopicEvidence, TopicVerdicts};
+    pub use crate::refill::{kept_rows_error, request_automatic_snapshots};
+    pub use crate::server::cutovers::{cut_over_sinks, record_cutover};
     pub use crate::topology::{TopicUse, TopicUser, TopicUserKind, Topology};
 }
