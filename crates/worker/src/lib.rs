@@ -97,6 +97,7 @@ pub use worker::{Worker, WorkerError};
 /// Items for Highwater's other crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::audits::note_extra_rows;
     pub use crate::pipeline_support::{deleted_sink_offset, topic_creators};
 }
 
@@ -107,9 +108,3 @@ pub type Checks = ValidationPool;
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "renamed to `OverrideHandling`")]
 pub type Fate = OverrideHandling;
-
-/// Items for Highwater's other crates. They can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::audits::note_extra_rows;
-}
