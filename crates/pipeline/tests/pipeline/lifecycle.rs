@@ -81,7 +81,8 @@ async fn a_change_is_held_without_consent_and_keeps_it_through_a_crash() {
         assert_eq!(running(&world), ["old", "old-sink", "old-app"], "point {point}");
         let mut state = world.state();
         assert_eq!(state.connector("old").config["a"], "b");
-        assert!(state.has_call("POST /highwater/v1/connectors/old/snapshots"), "point {point}");
+        let request = "POST /highwater/v1/connectors/old/snapshots?automatic=change";
+        assert!(state.has_call(request), "point {point}");
     }
 }
 

@@ -74,8 +74,9 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// A `call` without a query matches any query.
     pub(crate) fn has_call(&self, call: &str) -> bool {
-        self.calls.iter().any(|made| made == call)
+        self.calls.iter().any(|made| made == call || made.split('?').next() == Some(call))
     }
 
     pub(crate) fn is_running(&self, name: &str) -> bool {
