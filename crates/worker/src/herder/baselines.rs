@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use highwater_cdc::baseline::{
     self, Ancestors, Answer, Baselines, Filter, Missing, ReadState, SnapshotIndex, SourceTables,
 };
+use highwater_cdc::internal::ReadReason;
 use highwater_cdc::repair::Repair;
 use highwater_cdc::rules::{CATALOG_REPORT, RowVersions, SourceCatalog};
 use highwater_cdc::schema::SchemaHistory;
@@ -245,8 +246,9 @@ impl Herder {
         if !trail.lock().await.replaced_defaults.insert(request.clone()) {
             return;
         }
+        let unique = format!("default/{sink}/{offset}/{}", jiff::Timestamp::now().as_millisecond());
         let mut repair = Repair::default();
-        repair.id = format!("default/{sink}/{offset}/{}", jiff::Timestamp::now().as_millisecond());
+        repair.id = ReadReason::Change.request_id(&unique);
         (repair.sink, repair.table) = (sink.to_owned(), table.to_owned());
         let source = Box::pin(self.trail_source(topic)).await.ok().flatten();
         let has_table = |source: &Source| {
