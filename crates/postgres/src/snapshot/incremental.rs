@@ -125,6 +125,14 @@ fn identity(job: &Job) -> Job {
     identity
 }
 
+/// Returns the reason that a job's marks carry.
+fn read_reason(job: &Job) -> ReadReason {
+    match ReadReason::of_job(job) {
+        ReadReason::Change if job.cursor.replaces_first => ReadReason::First,
+        reason => reason,
+    }
+}
+
 /// Returns the configured SQL condition that filters the rows of an automatic snapshot job. Returns
 /// `None` for a job that an operator or a signal requested.
 fn condition<'a>(tracker: &'a Tracker, name: &TableName, job: &Job) -> Option<&'a str> {
@@ -507,7 +515,7 @@ impl Incremental {
         if let Some(holder) = holder.filter(|holder| holder.table == description.table) {
             delivery.tracker.note_emptied(&holder);
         }
-        let reason = ReadReason::of_job(job);
+        let reason = read_reason(job);
         if !job.cursor.is_read {
             let begin = before_first_row(&self.settings, read);
             delivery.clean_up(&table, begin, reason, &stamp, turn.items)?;
@@ -672,7 +680,7 @@ fn begin(
     let has_key = table.schema.key_columns().next().is_some();
     let read = table_read(turn.delivery, &active.name, &active.identity, has_key);
     let cleanup = before_first_row(&turn.delivery.output.settings, read);
-    let reason = ReadReason::of_job(&active.identity);
+    let reason = read_reason(&active.identity);
     turn.delivery.clean_up(table, cleanup, reason, stamp, turn.items)?;
     if let Some(repair) = &active.repair {
         turn.delivery.removals(table, repair, stamp, turn.items)?;

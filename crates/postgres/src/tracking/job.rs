@@ -51,6 +51,9 @@ pub(crate) struct JobCursor {
     /// Whether the table may have been written to before it was published.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_merged: bool,
+    /// Whether the job replaces an interrupted first snapshot, which may have followed a gap.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) replaces_first: bool,
     /// The last key that was delivered.
     pub(crate) after: Option<Key>,
     /// Whether the end of the table was reached.
@@ -85,6 +88,7 @@ impl Cursor for JobCursor {
 
     fn inherit(&mut self, replaced: &Job) {
         self.has_merged |= replaced.cursor.has_merged;
+        self.replaces_first |= replaced.cursor.replaces_first;
         self.is_repeat =
             self.is_repeat.or(replaced.cursor.is_repeat.filter(|_| replaced.replaces()));
     }
@@ -92,6 +96,8 @@ impl Cursor for JobCursor {
 
 /// Discards a job's progress.
 pub(crate) fn restart(job: &mut Job) {
-    let JobCursor { scope, is_repeat, has_merged, .. } = std::mem::take(&mut job.cursor);
-    (job.rows, job.cursor) = (0, JobCursor { is_repeat, has_merged, ..JobCursor::new(scope) });
+    let JobCursor { scope, is_repeat, has_merged, replaces_first, .. } =
+        std::mem::take(&mut job.cursor);
+    job.rows = 0;
+    job.cursor = JobCursor { is_repeat, has_merged, replaces_first, ..JobCursor::new(scope) };
 }

@@ -6,7 +6,7 @@
 //! a table also finishes if it is interrupted again and again.
 
 use super::Tracker;
-use super::job::Job;
+use super::job::{Job, JobCursor};
 use crate::name::TableName;
 
 /// The way in which a table is read again.
@@ -43,7 +43,8 @@ impl Tracker {
                 first.reach(None, point, first.index);
                 let reason = format!("the first snapshot of {name} was interrupted");
                 tracing::info!("{reason}, and starts again while its changes are delivered");
-                self.jobs.queue(name, Job { reason: Some(reason), ..Job::default() });
+                let cursor = JobCursor { replaces_first: true, ..JobCursor::default() };
+                self.jobs.queue(name, Job { reason: Some(reason), cursor, ..Job::default() });
                 Restart::AsJob
             }
             None => {
