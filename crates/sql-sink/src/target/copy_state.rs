@@ -118,6 +118,9 @@ pub(crate) struct CopyState {
     /// its old rows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) declines_snapshot: bool,
+    /// Whether the table lacks the rows of a snapshot that was declined.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lacks_snapshot: bool,
 }
 
 impl CopyState {
@@ -138,6 +141,7 @@ impl CopyState {
             CopyEvent::SnapshotEnd => {
                 self.declines_snapshot = false;
                 if let Some(ended) = self.snapshot.take() {
+                    self.lacks_snapshot = false;
                     self = self.after(CopyEvent::RowsAccepted);
                     self.defect = self.defect.filter(|_| ended == Snapshot::Outdated);
                 }
@@ -145,6 +149,9 @@ impl CopyState {
             CopyEvent::RowsAccepted => {
                 self.kept = None;
                 self.defect = self.defect.filter(|defect| *defect != Defect::KeptRows);
+                if std::mem::take(&mut self.lacks_snapshot) {
+                    self = self.after(CopyEvent::MissedChange);
+                }
             }
             CopyEvent::Skipped => self.snapshot = None,
             // A running snapshot still reads the row that such a change did not find.
@@ -249,7 +256,12 @@ impl Target {
 
     /// Records that the rows of the snapshot which has just begun are not written.
     pub(crate) async fn decline_snapshot(&mut self, name: CopyName) -> Result<()> {
-        let decline = |state| CopyState { snapshot: None, declines_snapshot: true, ..state };
+        let decline = |state| CopyState {
+            snapshot: None,
+            declines_snapshot: true,
+            lacks_snapshot: true,
+            ..state
+        };
         self.change_state(name, decline).await
     }
 
@@ -358,5 +370,17 @@ mod tests {
         assert!(is_reported(&[CopyEvent::Unfilled, CopyEvent::Filled]));
         assert!(!is_reported(&[begin, SnapshotEnd]));
         assert!(!is_reported(&[CopyEvent::RowsAccepted]));
+    }
+
+    #[test]
+    fn accepting_kept_rows_does_not_hide_a_declined_snapshot() {
+        let stored = r#"{"defect":"kept_rows","lacks_snapshot":true}"#;
+        let defect = |events: &[CopyEvent]| {
+            events.iter().copied().fold(CopyState::parse(stored), CopyState::after).defect
+        };
+        let begin = CopyEvent::SnapshotBegin { has_table: true };
+
+        assert_eq!(defect(&[SnapshotEnd, CopyEvent::RowsAccepted]), Some(Defect::MissedChanges));
+        assert_eq!(defect(&[begin, SnapshotEnd, CopyEvent::RowsAccepted]), None);
     }
 }
