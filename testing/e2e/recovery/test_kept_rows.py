@@ -137,6 +137,17 @@ class Postgres(GapTests, Case):
         self.assertEqual(self.sql("SELECT count(*) FROM orders WHERE id > 300", "copy"), "2")
         self.assert_repair_asks(1)
 
+    def test_a_table_without_a_key_stays_incomplete_when_its_kept_rows_are_accepted(self):
+        self.sql("CREATE TABLE visits (n int); ALTER TABLE visits REPLICA IDENTITY FULL")
+        self.sql("INSERT INTO visits SELECT generate_series(1, 300)")
+        self.start(tables=["visits"])
+        self.outage("INSERT INTO visits VALUES (999)")
+        self.await_fact("rows_kept", "300")
+
+        self.server.rest("PATCH", f"/connectors/{SINK}/config", {"snapshot.delete.enabled": "false"})
+        wait_until("the gap is reported", lambda: "could not be applied completely" in self.fact("warnings"))
+        self.assertEqual(self.fact("rows_kept"), "")
+
     def test_a_refill_after_expired_records_does_not_reuse_an_old_consent(self):
         self.start(**{"trail.retention.policy": "time"})
         self.highwater("connector", "stop", SINK)

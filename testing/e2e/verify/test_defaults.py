@@ -204,6 +204,8 @@ class Defaults(ReplicateTest):
             self.catch_up("ALTER TABLE t ADD more int DEFAULT 8")
             self.await_levels(later, "8", "more")
             self.assertEqual(self.operations()["gap"], 1)
+            # Nobody has asked for these reads, so they are no consent to remove rows.
+            self.assertNotIn("hw.read=requested", self.trail("%h"))
 
     def await_levels(self, copy: Schema, value: str, column: str = "level") -> None:
         def is_filled() -> bool:

@@ -807,3 +807,17 @@ fn fail(
     turn.delivery.checkpoint(turn.items);
     Ok(Step::Pausing(Instant::now()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_that_replaces_a_first_snapshot_keeps_its_reason() {
+        let mut job = Job { reason: Some("it was interrupted".to_owned()), ..Job::default() };
+        assert_eq!(read_reason(&job), ReadReason::Change);
+
+        job.cursor.replaces_first = true;
+        assert_eq!(read_reason(&identity(&job)), ReadReason::First);
+    }
+}
