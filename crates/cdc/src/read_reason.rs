@@ -7,8 +7,6 @@ use highwater_connector::SourceRecord;
 use serde::{Deserialize, Serialize};
 
 use crate::baseline;
-use crate::repair::Repair;
-use crate::source::Job;
 
 const REASON_HEADER: &str = "hw.read";
 
@@ -41,26 +39,6 @@ impl ReadReason {
             Self::Requested => "requested",
             Self::Change => "change",
             Self::Gap => "gap",
-        }
-    }
-
-    /// Returns the reason for a job's read.
-    pub fn of_job<C>(job: &Job<C>) -> Self {
-        if let Some(repair) = Repair::of_job(job) {
-            return Self::of_request(&repair.id);
-        }
-        if job.baseline.is_some() {
-            return Self::Baseline;
-        }
-        if job.is_first {
-            return Self::First;
-        }
-
-        match job.request.as_deref().map(Self::of_request) {
-            // A job that has both has absorbed another one. The request may have been for a few rows.
-            Some(Self::Requested) if job.reason.is_some() => Self::Change,
-            Some(reason) => reason,
-            None => Self::Change,
         }
     }
 
@@ -106,6 +84,8 @@ pub fn has_hidden_rows(headers: &[(String, Bytes)]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::repair::Repair;
+    use crate::source::Job;
 
     fn requested(id: &str) -> Job<()> {
         Job { request: Some(id.to_owned()), ..Job::default() }

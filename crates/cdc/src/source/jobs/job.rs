@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use serde::{Deserialize, Serialize};
 
 use crate::SnapshotMark;
+use crate::read_reason::ReadReason;
 use crate::repair::Repair;
 
 /// The maximum number of queued snapshot jobs for one table. When it is exceeded, the queued jobs
@@ -97,6 +98,28 @@ impl<C: Cursor> Job<C> {
     fn unfinished(&self) -> Option<String> {
         (self.cursor.has_begun() && self.replaces())
             .then(|| "its snapshot is incomplete".to_owned())
+    }
+}
+
+impl ReadReason {
+    /// Returns the reason for a job's read.
+    pub fn of_job<C>(job: &Job<C>) -> Self {
+        if let Some(repair) = Repair::of_job(job) {
+            return Self::of_request(&repair.id);
+        }
+        if job.baseline.is_some() {
+            return Self::Baseline;
+        }
+        if job.is_first {
+            return Self::First;
+        }
+
+        match job.request.as_deref().map(Self::of_request) {
+            // A job that has both has absorbed another one. The request may have been for a few rows.
+            Some(Self::Requested) if job.reason.is_some() => Self::Change,
+            Some(reason) => reason,
+            None => Self::Change,
+        }
     }
 }
 
