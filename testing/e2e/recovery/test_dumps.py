@@ -168,6 +168,11 @@ class Postgres(DumpCase):
             with self.subTest(migration):
                 self.write(migration)
                 self.flows(77)
+        self.stop()
+        self.write("""CREATE TABLE next (LIKE orders); INSERT INTO next TABLE orders; DROP TABLE orders;
+            ALTER TABLE next RENAME TO orders; ALTER TABLE orders ADD PRIMARY KEY (id)""")
+        self.resume()
+        self.flows(78)
         keyless = "ALTER TABLE orders DROP CONSTRAINT orders_pkey, REPLICA IDENTITY FULL"
         self.write(f"BEGIN; DROP TABLE orders; {CREATE}; {FILL}; {keyless}; COMMIT")
         self.flows(77)

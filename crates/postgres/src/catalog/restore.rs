@@ -8,7 +8,7 @@ use highwater_database::standard_literal;
 use super::Catalog;
 use crate::inventory::Table;
 
-/// The number of rows that are examined for one that is older than its table's key.
+/// The number of rows whose age is compared with that of their table's name and key.
 const SAMPLED_ROWS: u32 = 1000;
 
 const RESTORE_SESSIONS: &str = "
@@ -47,7 +47,7 @@ impl Catalog {
     }
 
     /// Returns true if a table had its name and the columns `key` before it had any unique index:
-    /// in an earlier transaction, or with rows in between.
+    /// in an earlier transaction, or with rows in between. Most rows must be newer than the name.
     pub(crate) async fn was_keyed_late(
         &self,
         table: &Table,
@@ -57,6 +57,20 @@ impl Catalog {
         let doing = format!("probing {}", table.name);
         let key: Vec<_> = key.iter().map(|column| standard_literal(column)).collect();
         let steps = STEPS.replace("{oid}", &oid.to_string()).replace("{key}", &key.join(", "));
+
+        let rows = format!(
+            "(SELECT -age(xmin) AS turn, cmin::text::int8 AS command FROM ONLY {} LIMIT {SAMPLED_ROWS}) loaded",
+            table.name.sql()
+        );
+
+        // A migration fills a table under another name, and may add the key after the rename.
+        let sql = format!(
+            "{steps} SELECT FROM {rows}
+             HAVING 2 * count(*) FILTER (WHERE turn < (SELECT max(turn) FROM defined)) > count(*)"
+        );
+        if self.sample_matches(&doing, &sql).await? {
+            return Ok(false);
+        }
 
         // The change of a column's type builds the indexes again in its own transaction.
         let sql = format!(
@@ -73,14 +87,16 @@ impl Catalog {
         }
 
         let sql = format!(
-            "{steps} SELECT FROM (
-                 SELECT -age(xmin) AS turn, cmin::text::int8 AS command FROM ONLY {} LIMIT {SAMPLED_ROWS}
-             ) loaded
+            "{steps} SELECT FROM {rows}
              WHERE (turn, command) > ALL (SELECT turn, command FROM defined)
-               AND (turn, command) < ALL (SELECT turn, command FROM keyed) LIMIT 1",
-            table.name.sql()
+               AND (turn, command) < ALL (SELECT turn, command FROM keyed) LIMIT 1"
         );
-        match self.once(&doing, &sql).await {
+        self.sample_matches(&doing, &sql).await
+    }
+
+    /// Returns true if a query on a table's rows has a result.
+    async fn sample_matches(&self, doing: &str, sql: &str) -> Result<bool, ConnectorError> {
+        match self.once(doing, sql).await {
             Ok(rows) => Ok(!rows.is_empty()),
             // Without the right to read the table there is no evidence.
             Err(error) if error.retry == Retry::Never => Ok(false),
