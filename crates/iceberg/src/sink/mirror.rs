@@ -5,6 +5,7 @@ use std::sync::Arc;
 use highwater_cdc::apply::{HistoryEntry, PositionLost, join_keys, key_text};
 use highwater_cdc::decode::{ChangeEvent, Operation};
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::text::row_data;
 use highwater_connector::{ConnectorError, Generation, LogRecord, TableDescription};
 
@@ -337,7 +338,7 @@ impl Mirror {
             [&self.settings.string_columns[..], &[string_entry(layout, &layout.names[column])]]
                 .concat();
         let as_text = format!(
-            "store the column as text: {}; then request a snapshot of {}",
+            "store the column as text: {}; then request a snapshot of {}, {DISCARDS}",
             Action::set(STRING_COLUMNS, entries.join(",")),
             layout.description.table,
         );

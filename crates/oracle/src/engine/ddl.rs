@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use highwater_cdc::schema::{Dialect, SchemaChange};
+use highwater_connector::remedy::internal::DISCARDS;
 
 use super::heartbeat::now_ms;
 use super::output::RecordOutput;
@@ -162,7 +163,10 @@ impl<O: RecordOutput> Engine<O> {
             self.store_renames();
         }
         let revealed = self.delivery.take_revealed().into_iter().map(|column| {
-            format!("column {column} is no longer excluded; consumers lack its values in existing rows until you request a snapshot of the table")
+            format!(
+                "column {column} is no longer excluded; consumers lack its values in existing rows \
+                 until you request a snapshot of the table, {DISCARDS}"
+            )
         });
         for warning in revealed.chain(self.layouts.hiding_warnings(version)) {
             self.warn_until_restart(warning);

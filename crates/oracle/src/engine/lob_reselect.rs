@@ -4,6 +4,8 @@
 
 use std::ops::ControlFlow;
 
+use highwater_connector::remedy::internal::DISCARDS;
+
 use super::output::RecordOutput;
 use super::{Engine, Stopped};
 use crate::delivery::{Form, is_real_row_id, redo_literal};
@@ -55,7 +57,7 @@ impl<O: RecordOutput> Engine<O> {
             }
             let warning = format!(
                 "the redo has only part of an edited large object of {}, so consumers keep its old \
-                 value; set cdc.lob.mode=reselect, and request a snapshot of the table",
+                 value; set cdc.lob.mode=reselect, and request a snapshot of the table, {DISCARDS}",
                 change.table
             );
             self.warn_until_restart(warning);

@@ -365,7 +365,9 @@ pub(super) fn check(row: &RedoRow, only_thread: Option<RedoThread>) -> Result<()
                 "found redo of thread {} at SCN {}, but only thread {only} is captured",
                 at.thread, at.scn
             ),
-            "set cdc.rac.enabled=true, or start over with a new snapshot and a single redo thread",
+            format!(
+                "set cdc.rac.enabled=true, or start over with a single redo thread and a new snapshot, {DISCARDS}"
+            ),
         )),
         _ => Ok(()),
     }

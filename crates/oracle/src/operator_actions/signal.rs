@@ -2,6 +2,7 @@
 //! event.
 
 use highwater_connector::remedy::Action;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{ActionWrite, ConnectorError, Generation, Outcome, SourceOffset};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -25,7 +26,9 @@ pub(super) fn would_be_read(
     match (settings.snapshot.mode, offset) {
         (SnapshotMode::Only, _) => Err(invalid(
             "signals are not read with cdc.snapshot.mode=snapshot_only",
-            "to take another snapshot, stop the connector, delete its offset and resume it",
+            format!(
+                "to take another snapshot, {DISCARDS}, stop the connector, delete its offset and resume it"
+            ),
         )),
         (_, None) => Err(invalid(
             "the connector has not stored an offset yet, and signals sent before its first start are ignored",

@@ -1,6 +1,7 @@
 //! Warnings about problems that do not stop a table from being read, such as hidden rows. They
 //! appear in the connector's status and in `highwater doctor`.
 
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::{Config, Finding, Severity};
 
 use super::table::{PREFIX, Table};
@@ -41,7 +42,7 @@ impl Omissions {
                 "SNOW_BAD_ROW",
                 format!("rows of {name} were skipped: {why}"),
                 "snow.source.bad.row.behavior=skip does not deliver these rows",
-                "fix the rows, then read them again with highwater snapshot",
+                format!("fix the rows, then take a snapshot, {DISCARDS}: highwater snapshot"),
             )
         });
         let missing = self.missing_column.as_ref().map(|column| {

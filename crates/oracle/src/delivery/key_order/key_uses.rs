@@ -5,6 +5,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
+use highwater_connector::remedy::internal::DISCARDS;
+
 use crate::delivery::is_real_row_id;
 use crate::schema::{LayoutVersion, Layouts};
 use crate::statement::{Columns, Literal, Quoting, read_lob, read_row};
@@ -109,7 +111,9 @@ pub(super) fn read(
         if count > u32::MAX / 2 {
             let what =
                 format!("a transaction that changes keys has more than {} changes", count - 1);
-            let remedy = "skip it with highwater offsets set, and request a snapshot of its tables";
+            let remedy = format!(
+                "skip it with highwater offsets set, and request a snapshot of its tables, {DISCARDS}"
+            );
             return Err(OracleError::new(Code::Decode, what, remedy));
         }
     }
