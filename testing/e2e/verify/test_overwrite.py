@@ -82,6 +82,18 @@ class Overwrite(CutoverTest):
     def test_a_finished_move_in_mysql(self) -> None:
         self.finished_move("mysql")
 
+    def test_consent_lets_another_source_replace_a_finished_move_in_mysql_and_postgres(self) -> None:
+        for engine in "mysql", "postgres":
+            source, target, file = self.moved(engine)
+            self.command("cutover", source, target, "--finish")
+            other, _ = self.pair(engine, engine)
+            self.allow(self.replicate(other, target, "--overwrite --until-caught-up", 3))
+            self.replicate(other, target, "--overwrite --until-caught-up")
+            self.assertEqual(target.run(IDS), "1\n2")
+
+            target.run("DELETE FROM orders")
+            self.assertRegex(self.apply(file, 3), "was cut over.*orders")
+
     def raw_sink(self, engine: str) -> None:
         source, target, _ = self.moved(engine)
         self.shell(f"highwater pipeline delete {source.name} --yes")

@@ -134,6 +134,7 @@ impl Protection {
     pub(crate) fn use_of_grant(&self, sink: &str) -> Vec<String> {
         let used = Grant { until: 0, ..self.grant.clone() };
         let mut statements = vec![self.exempting(sink, &self.cut_over_names())];
+        statements.extend(self.release_of_tables());
         statements.extend(self.retirement(sink));
         statements.push(upsert(self.engine, &self.table(), "", GRANT, &used));
         statements
@@ -146,6 +147,9 @@ impl Protection {
         if self.has_markers() {
             let names = if is_way_back { self.cut_over_names() } else { BTreeSet::new() };
             statements.push(self.exempting(sink, &names));
+        }
+        if is_way_back {
+            statements.extend(self.release_of_tables());
         }
         statements.extend(self.retirement(sink));
         statements
@@ -196,6 +200,26 @@ impl Protection {
         };
         let deletion = format!("DELETE FROM {table} WHERE {}", row(CUTOVER));
         vec![name_retention(self.engine, &table, &connector), copy, deletion]
+    }
+
+    /// Returns the statements that end the reservations of finished moves, which would stop a sink
+    /// with another source. The tables stay protected from sinks that are not exempt.
+    fn release_of_tables(&self) -> Vec<String> {
+        let table = self.table();
+        let mut statements = Vec::new();
+        for (name, rows) in self.cut_over_sinks() {
+            if rows.own_cutover() != OwnCutover::Removed {
+                continue;
+            }
+
+            let connector = literal(name);
+            statements.push(name_retention(self.engine, &table, &connector));
+            statements.push(format!(
+                "DELETE FROM {table} WHERE connector = {connector} \
+                 AND (source_table <> '' OR target_table LIKE '#%')"
+            ));
+        }
+        statements
     }
 
     fn has_markers(&self) -> bool {
