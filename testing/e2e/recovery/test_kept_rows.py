@@ -203,6 +203,29 @@ class Unaudited(Case):
         self.assert_repair_asks(1)
 
 
+class Successor(Case):
+    def destination(self):
+        return self.login("copy")
+
+    def test_a_deleted_sink_of_the_same_source_is_no_other_writer(self):
+        self.start()
+        settings = self.server.rest("GET", f"/connectors/{SINK}/config")
+        settings = {key: value for key, value in settings.items() if key.startswith(("conn", "topics"))}
+        self.highwater("connector", "delete", SINK)
+        self.server.rest("PUT", "/connectors/next/config", settings)
+        self.sql("INSERT INTO orders VALUES (999, 'new')")
+        wait_until("changes arrive", lambda: self.sql("SELECT 1 FROM orders WHERE id = 999", "copy"))
+
+        self.sql("INSERT INTO orders VALUES (901, 'only here')", "copy")
+        self.highwater("snapshot", "shop", "orders", "--wait")
+        self.await_fact("rows_deleted_by_snapshots", "1", "next")
+
+        # This is what a sink of another installation does when it commits.
+        self.sql(f"UPDATE highwater_offsets SET commits = commits + 1 WHERE connector = '{SINK}'", "copy")
+        self.sql("TRUNCATE orders")
+        self.await_fact("rows_kept", "301", "next")
+
+
 class Merged(Case):
     """The pipeline `west` merges the orders of another database into the same table."""
 

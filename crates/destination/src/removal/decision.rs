@@ -7,31 +7,20 @@ use serde::{Deserialize, Serialize};
 /// After a gap, a read may remove this many rows, or a tenth of the table if that is more.
 const SMALL_REMOVAL_ROWS: u64 = 100;
 
-/// The consent that a read has to remove rows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Consent {
-    None,
-    /// Whoever created the sink accepted the loss of the rows that the target had then.
-    FirstCopy,
-    /// An operator has asked for this read, or for every recovery.
-    Operator,
-}
-
 /// The circumstances in which a read began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Grounds {
-    pub(super) consent: Consent,
-    pub(super) follows_gap: bool,
+pub(super) enum Grounds {
+    /// An operator has asked for this read, or for every recovery.
+    Consent,
+    /// The read is a first copy, or follows a change of the table.
+    Routine,
+    /// The read replaces changes that were lost.
+    Gap,
 }
 
 impl Grounds {
-    const OPERATOR: Self = Self { consent: Consent::Operator, follows_gap: false };
-    const FIRST_COPY: Self = Self { consent: Consent::FirstCopy, follows_gap: false };
-    const CHANGE: Self = Self { consent: Consent::None, follows_gap: false };
-    const GAP: Self = Self { consent: Consent::None, follows_gap: true };
-
     pub(super) fn of(reason: ReadReason, written_at_ms: i64, history: &RestartHistory) -> Self {
-        let recovery = if history.always_recovers { Self::OPERATOR } else { Self::GAP };
+        let recovery = if history.always_recovers { Self::Consent } else { Self::Gap };
 
         // A sink that starts over fills itself from baselines and from older reads. The consent that
         // such a read once had is used up, so only the sink's own start counts.
@@ -42,18 +31,17 @@ impl Grounds {
                 return recovery;
             }
             if moved.is_reset {
-                return Self::OPERATOR;
+                return Self::Consent;
             }
         }
 
         match (reason, history.source_move) {
-            (ReadReason::Requested, _) => Self::OPERATOR,
-            (ReadReason::Change, _) => Self::CHANGE,
-            (ReadReason::Gap, _) => Self::GAP,
+            (ReadReason::Requested, _) => Self::Consent,
+            (ReadReason::Gap, _) => Self::Gap,
             (ReadReason::First, _) if history.starts_over_by_itself => recovery,
             (ReadReason::First, Some(moved)) if moved.is_automatic => recovery,
-            (ReadReason::First, Some(_)) => Self::OPERATOR,
-            (ReadReason::First, None) | (ReadReason::Baseline, _) => Self::FIRST_COPY,
+            (ReadReason::First, Some(_)) => Self::Consent,
+            (ReadReason::First | ReadReason::Baseline | ReadReason::Change, _) => Self::Routine,
         }
     }
 }
@@ -85,7 +73,7 @@ pub(super) fn cause_to_keep(grounds: Grounds, evidence: Evidence) -> Option<Caus
     if let Some(connector) = evidence.other_writer {
         return Some(Cause::OtherWriter(connector));
     }
-    if grounds.consent == Consent::Operator {
+    if grounds == Grounds::Consent {
         return None;
     }
 
@@ -94,7 +82,7 @@ pub(super) fn cause_to_keep(grounds: Grounds, evidence: Evidence) -> Option<Caus
         Some(Cause::HiddenRows)
     } else if evidence.has_extra_rows {
         Some(Cause::ExtraRows)
-    } else if grounds.follows_gap && is_large {
+    } else if grounds == Grounds::Gap && is_large {
         Some(Cause::ManyAfterGap)
     } else {
         None

@@ -13,7 +13,7 @@ use highwater_cdc::decode::ChangeEvent;
 use highwater_cdc::internal::{ReadReason, has_hidden_rows};
 use highwater_connector::{LogRecord, RestartHistory, SinkContext};
 
-use self::decision::{Consent, Evidence, Grounds};
+use self::decision::{Evidence, Grounds};
 pub use self::kept_rows::{KeptRows, kept_rows_facts};
 use crate::Result;
 
@@ -65,8 +65,9 @@ impl ReplacingRead {
 pub struct OtherWriter {
     /// The connector's name.
     pub connector: String,
-    /// Whether its source table has the same full name, including the database.
-    pub has_same_source: bool,
+    /// Whether it has committed nothing since this sink's first start, and its source table has the
+    /// same full name, including the database.
+    pub may_be_predecessor: bool,
 }
 
 /// A removal, with what the sink knows about the copy.
@@ -107,13 +108,10 @@ pub async fn review(
         table_rows: removal.table_rows,
         has_extra_rows: removal.has_known_extra_rows,
         has_hidden_rows: read.has_hidden_rows,
-        other_writer: removal.other_writers.first().map(|it| it.connector.clone()),
+        other_writer: present_writer(context, &removal.other_writers).await,
     };
     if let Some(worker) = worker {
         evidence.has_extra_rows |= worker.has_extra_rows(&read.trail, &read.table).await?;
-    }
-    if grounds.consent == Consent::FirstCopy {
-        evidence.other_writer = present_writer(context, &removal.other_writers).await;
     }
 
     let cause = decision::cause_to_keep(grounds, evidence);
@@ -133,15 +131,15 @@ pub async fn review_truncation(context: &dyn SinkContext, removal: &Removal) -> 
     Some(KeptRows::new(removal.rows, decision::Cause::OtherWriter(connector), None))
 }
 
-/// Returns a writer that is not merely this sink's predecessor. A predecessor copied the same source
-/// table, and is unknown to this cluster, because it was deleted or its data folder was lost.
+/// Returns a writer that is not merely this sink's predecessor. A predecessor is also unknown to
+/// this cluster, because it was deleted or its data folder was lost.
 async fn present_writer(context: &dyn SinkContext, writers: &[OtherWriter]) -> Option<String> {
-    for OtherWriter { connector, has_same_source } in writers {
+    for OtherWriter { connector, may_be_predecessor } in writers {
         let exists = match context.removal_evidence() {
             Some(worker) => worker.has_connector(connector).await,
             None => false,
         };
-        if exists || !has_same_source {
+        if exists || !may_be_predecessor {
             return Some(connector.clone());
         }
     }

@@ -2,7 +2,7 @@ use highwater_cdc::internal::ReadReason::{self, Baseline, Change, First, Gap, Re
 use highwater_connector::{LastMove, RestartHistory};
 
 use super::KeptRows;
-use super::decision::{Cause, Consent, Evidence, Grounds, cause_to_keep};
+use super::decision::{Cause, Evidence, Grounds, cause_to_keep};
 
 const MOVED_AT_MS: i64 = 1_000;
 const BEFORE_MOVE: i64 = MOVED_AT_MS - 1;
@@ -81,31 +81,30 @@ fn the_policy_always_covers_recoveries_and_nothing_else() {
         it.source_move = reset(true);
         it.sink_move = reset(true);
     });
-    let consent = |reason| Grounds::of(reason, AFTER_MOVE, &always).consent;
+    let grounds = |reason| Grounds::of(reason, AFTER_MOVE, &always);
 
-    assert_eq!([First, Baseline].map(consent), [Consent::Operator; 2]);
-    assert_eq!([Change, Gap].map(consent), [Consent::None; 2]);
+    assert_eq!([First, Baseline].map(grounds), [Grounds::Consent; 2]);
+    assert_eq!([Change, Gap].map(grounds), [Grounds::Routine, Grounds::Gap]);
 }
 
 #[test]
 fn an_automatic_refill_does_not_reuse_the_consent_of_an_old_read() {
     let refilled = history(|it| it.sink_move = reset(true));
-    let gap = Grounds { consent: Consent::None, follows_gap: true };
 
     for reason in [First, Baseline, Requested, Change] {
-        assert_eq!(Grounds::of(reason, BEFORE_MOVE, &refilled), gap, "{reason:?}");
+        assert_eq!(Grounds::of(reason, BEFORE_MOVE, &refilled), Grounds::Gap, "{reason:?}");
     }
-    assert_eq!(Grounds::of(Baseline, AFTER_MOVE, &refilled), gap);
-    assert_eq!(Grounds::of(Requested, AFTER_MOVE, &refilled).consent, Consent::Operator);
+    assert_eq!(Grounds::of(Baseline, AFTER_MOVE, &refilled), Grounds::Gap);
+    assert_eq!(Grounds::of(Requested, AFTER_MOVE, &refilled), Grounds::Consent);
 }
 
 #[test]
 fn an_operators_reset_of_a_sink_covers_only_its_refill() {
     let refilled = history(|it| it.sink_move = reset(false));
 
-    assert_eq!(Grounds::of(Gap, BEFORE_MOVE, &refilled).consent, Consent::Operator);
-    assert_eq!(Grounds::of(Baseline, AFTER_MOVE, &refilled).consent, Consent::Operator);
-    assert_eq!(Grounds::of(Gap, AFTER_MOVE, &refilled).consent, Consent::None);
+    assert_eq!(Grounds::of(Gap, BEFORE_MOVE, &refilled), Grounds::Consent);
+    assert_eq!(Grounds::of(Baseline, AFTER_MOVE, &refilled), Grounds::Consent);
+    assert_eq!(Grounds::of(Gap, AFTER_MOVE, &refilled), Grounds::Gap);
 }
 
 #[test]

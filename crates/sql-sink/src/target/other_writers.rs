@@ -1,14 +1,21 @@
 //! Finds the other connectors that write a target table, in `highwater_tables`.
 
+use std::collections::BTreeMap;
+
 use highwater_destination::internal::OtherWriter;
 
 use super::Target;
-use super::checkpoint::TABLES;
+use super::checkpoint::{OFFSETS, TABLES};
 use super::copy_state::{CopyState, row_name};
 use crate::error::Result;
 use crate::record::{Shape, TableName};
 use crate::sql::literal;
-use crate::types::Engine;
+
+/// The row with the [`CommitCounts`] that the other sinks had at a sink's first start.
+const EARLIER_SINKS: &str = "=earlier";
+
+/// The number of commits of each sink in the target.
+type CommitCounts = BTreeMap<String, String>;
 
 /// Returns the SQL statement that makes the target forget the tables of a connector that is gone.
 pub(crate) fn deregistration(connector: &str) -> String {
@@ -30,26 +37,51 @@ fn spellings(table: &TableName, default_schema: &str) -> Vec<TableName> {
 }
 
 impl Target {
+    /// Stores the progress that the target's other sinks have made, at this sink's first start. One
+    /// that never makes more has only left its entries behind.
+    pub(crate) async fn note_earlier_sinks(&mut self) -> Result<()> {
+        let commits = self.other_commits().await?;
+        if commits.is_empty() {
+            return Ok(());
+        }
+
+        let json = serde_json::to_string(&commits).unwrap_or_default();
+        let insertion = self.row_insertion(&literal(EARLIER_SINKS), [&json, ""]);
+        self.run(&[insertion]).await.map(drop)
+    }
+
+    async fn other_commits(&mut self) -> Result<CommitCounts> {
+        let sql = format!(
+            "SELECT connector, sum(commits) FROM {OFFSETS} WHERE connector <> {} GROUP BY connector",
+            literal(&self.connector)
+        );
+        let count = |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(Into::into);
+        Ok(self.query(&sql).await?.into_iter().filter_map(count).collect())
+    }
+
     /// Returns the other connectors that write the target table of `shape`.
     pub(crate) async fn other_writers(&mut self, shape: &Shape) -> Result<Vec<OtherWriter>> {
-        let others = format!("{TABLES} WHERE connector <> {}", literal(&self.connector));
-        let function = match self.engine() {
-            Engine::Postgres => "current_schema()",
-            Engine::MySql => "DATABASE()",
-        };
-        // Most targets have one sink, for which this query has no row.
-        let found = self.query(&format!("SELECT {function} FROM {others} LIMIT 1")).await?.concat();
-        let Some(default_schema) = found.first() else { return Ok(Vec::new()) };
+        // Most targets have one sink, and need no further query.
+        let commits = self.other_commits().await?;
+        if commits.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let stored = self.named_rows(&literal(EARLIER_SINKS)).await?;
+        let earlier = self.own_text(&stored).and_then(|json| serde_json::from_str(json).ok());
+        let earlier: CommitCounts = earlier.unwrap_or_default();
 
         // A sink that never removes rows reserves no table, and has only the row of its state.
-        let reserved = spellings(&shape.table, default_schema);
-        let partition = spellings(&shape.copy_name().table, default_schema);
+        let default_schema = self.default_schema().await?;
+        let reserved = spellings(&shape.table, &default_schema);
+        let partition = spellings(&shape.copy_name().table, &default_schema);
         let states = reserved.iter().chain(&partition).map(|name| row_name(&name.to_string()));
         let names: Vec<_> =
             reserved.iter().map(|name| literal(&name.to_string())).chain(states).collect();
         let sql = format!(
-            "SELECT connector, source_name, source_table FROM {others} AND target_table IN ({}) \
-             ORDER BY connector",
+            "SELECT connector, source_name, source_table FROM {TABLES} \
+             WHERE connector <> {} AND target_table IN ({}) ORDER BY connector",
+            literal(&self.connector),
             names.join(", ")
         );
 
@@ -59,7 +91,8 @@ impl Target {
             let source =
                 if reserved.is_empty() { CopyState::parse(&state).source } else { Some(reserved) };
             let has_same_source = source.is_some() && source.as_ref() == own_source;
-            Some(OtherWriter { connector, has_same_source })
+            let is_silent = commits.get(&connector) == earlier.get(&connector);
+            Some(OtherWriter { connector, may_be_predecessor: has_same_source && is_silent })
         };
         Ok(self.query(&sql).await?.into_iter().filter_map(writer).collect())
     }

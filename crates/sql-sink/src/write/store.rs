@@ -108,6 +108,9 @@ impl Store for SqlStore {
         }
         let has_new_topic = previews.iter().flatten().any(|preview| preview.is_recreated);
         let end_offset = target.refuse_live_target(has_new_topic).await?;
+        if previews.iter().all(Option::is_none) {
+            target.note_earlier_sinks().await?;
+        }
 
         let mut checkpoints = Checkpoints::new();
         let mut recreated = Vec::new();
