@@ -103,6 +103,11 @@ impl Run<'_> {
 
     /// Returns the settings that name a source's slot and publication, unless the publication must stay.
     fn source_objects(&self, connectors: &[Connector], source: &Connector) -> Settings {
+        // A repeated run no longer has the source's settings, and would drop the slot with them.
+        if adopts_position(&source.config) {
+            return Settings::new();
+        }
+
         let Some(publication) = source.config[PUBLICATION].as_str() else { return Settings::new() };
         let shares = |other: &&Connector| {
             other.name != source.name

@@ -225,11 +225,22 @@ async fn finish_keeps_a_trail_that_a_pattern_matches() {
 
 #[tokio::test(start_paused = true)]
 async fn finish_keeps_a_slot_that_the_source_took_over() {
-    let world = cut_over().await;
-    world.state().connector("shop").config["slot.adopt"] = json!("stream");
-    cutover(&world, "--finish").await.unwrap();
-    assert!(world.state().connectors.is_empty());
-    assert!(!world.state().has_call("DELETE /connectors/shop?release=true"));
+    for point in 0.. {
+        let world = cut_over().await;
+        world.state().connector("shop").config["slot.adopt"] = json!("stream");
+        world.state().connector("shop").config["publication.name"] = json!("theirs");
+
+        let crashed = world.disturb(Fault::Crash, point, cutover(&world, "--finish")).await;
+        cutover(&world, "--finish").await.unwrap();
+
+        let state = world.state();
+        assert!(state.connectors.is_empty());
+        assert!(!state.has_call("DELETE /connectors/shop?release=true"), "point {point}");
+        assert!(state.marker.as_ref().unwrap().source_objects.is_empty(), "point {point}");
+        if crashed.is_none() {
+            break;
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
