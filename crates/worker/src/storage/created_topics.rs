@@ -63,6 +63,10 @@ impl CreatedTopics {
 
     async fn store(&self, connector: &str, topic: &str) -> Result<(), KafkaError> {
         let Some(description) = self.admin.describe_topic(topic).await? else { return Ok(()) };
+        // A broker without topic ids gives all topics the same one, which would prove them all.
+        if description.id.is_nil() {
+            return Ok(());
+        }
         let id = description.id.to_string();
 
         let value = json!(CreatedTopic { topic });
