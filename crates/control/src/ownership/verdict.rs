@@ -56,6 +56,8 @@ pub enum KeepReason {
     Describes(String),
     /// A request about it failed with this message.
     Failed(String),
+    /// An interrupted attempt of this removal has decided so.
+    KeptEarlier,
 }
 
 impl fmt::Display for KeepReason {
@@ -75,6 +77,9 @@ impl fmt::Display for KeepReason {
             }
             Self::Describes(topic) => write!(f, "it describes the tables in topic {topic}"),
             Self::Failed(cause) => write!(f, "a request to the log failed ({cause})"),
+            Self::KeptEarlier => {
+                f.write_str("an earlier attempt found that others may use it or own it")
+            }
         }
     }
 }

@@ -58,6 +58,7 @@ pub async fn delete(
         source,
         topics: verdicts.deletable.keys().cloned().collect(),
         topic_ids: verdicts.deletable.clone(),
+        kept_topics: verdicts.kept.keys().cloned().collect(),
     });
     record.store(context.platform, name).await?;
 

@@ -68,6 +68,9 @@ pub(super) struct Removal {
     /// The ids of those topics, by name. They outlast the connectors' proof of ownership.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) topic_ids: BTreeMap<String, String>,
+    /// The topics that stay, for the answer of the attempt that succeeds.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) kept_topics: BTreeSet<String>,
 }
 
 impl Default for Record {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use highwater_connector::{Routing, schema_topic};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
-    LogInspector, TopicClaims, TopicRole, TopicUser, TopicVerdicts, Topology, judge_topics,
-    refusal_of, table_topics,
+    KeepReason, LogInspector, TopicClaims, TopicRole, TopicUser, TopicVerdicts, Topology,
+    judge_topics, refusal_of, table_topics,
 };
 use highwater_control::kind::Settings;
 use highwater_control::server::path;
@@ -51,7 +51,12 @@ pub(super) async fn judge(
 
     let sinks = pipeline.connectors().filter(|connector| !connector.is_source);
     let own_groups = sinks.map(group_of).collect();
-    judge_topics(log, &claims, others(pipeline, observed), &own_groups).await
+    let mut verdicts = judge_topics(log, &claims, others(pipeline, observed), &own_groups).await?;
+
+    for topic in pipeline.record.removal.iter().flat_map(|removal| &removal.kept_topics) {
+        verdicts.kept.insert(topic.clone(), KeepReason::KeptEarlier);
+    }
+    Ok(verdicts)
 }
 
 async fn has_run(context: Context<'_>, pipeline: &Pipeline) -> bool {

@@ -4,7 +4,7 @@ use highwater_api::build;
 use highwater_api::lifecycle::{DeleteRequest, FileRequest, PlanState};
 use highwater_connector::AllowedPaths;
 use highwater_pipeline::internal::with_log_inspector;
-use highwater_pipeline::lifecycle::{self, Context};
+use highwater_pipeline::lifecycle::{self, Context, Notes};
 
 use crate::fake::{Fault, Result, World};
 
@@ -140,4 +140,35 @@ async fn a_stored_deletion_without_topic_ids_is_proved_again() {
         .unwrap();
 
     assert_eq!(world.state().topics, ["stuck.payments"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_deletion_lists_the_topics_that_stay() {
+    let request = build!(DeleteRequest { yes: true });
+    let world = world();
+    apply(&world, "read", FIRST, false).await.unwrap();
+    world.state().topics.push("read".to_owned());
+    let reader = serde_json::json!({ "connector.class": "HttpSink", "topics": "read, other" });
+    world.state().add_running("archive", reader);
+
+    // The first attempt ends as soon as it has stored its decision.
+    for point in 0.. {
+        let deletion = perform(&world, async |context| {
+            lifecycle::delete(context, "read", &request).await.map(drop)
+        });
+        world.disturb(Fault::Crash, point, deletion).await.unwrap().unwrap_err();
+        if world.state().records["read"]["phase"] == "deleting" {
+            break;
+        }
+    }
+
+    let notes = Notes::default();
+    let api = world.api(&notes);
+    let kinds = world.kinds();
+    let allowed = AllowedPaths::new("", []);
+    let context = with_log_inspector(Context::new(&api, &world, &kinds, &allowed), &world);
+    lifecycle::delete(context, "read", &request).await.unwrap();
+
+    assert!(notes.take().iter().any(|note| note.contains("topic read stays")));
+    assert_eq!(world.state().topics, ["read"]);
 }
