@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use highwater_cdc::settings::{signals_topic, state_topic};
 use highwater_connector::{Routing, schema_topic};
 use highwater_control::error::CommandError;
 use highwater_control::internal::{
@@ -102,7 +103,13 @@ async fn claims(
     match routing {
         Some(Routing::Trail(trail)) => claims.add(trail, TopicRole::Changes, true),
         Some(_) => {}
-        None => claims.add_trail(&prefix),
+        None => {
+            // Without the source's plan it is unknown whether it uses these, so a name proves nothing.
+            for topic in [state_topic(&prefix), signals_topic(&prefix)] {
+                claims.add(&topic, TopicRole::State, false);
+            }
+            claims.add_trail(&prefix);
+        }
     }
 
     // A topic that an operator has named freely may serve other programs too.
