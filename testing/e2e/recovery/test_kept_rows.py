@@ -123,7 +123,7 @@ class GapTests:
 
 
 class Postgres(GapTests, Case):
-    visits = "visits"
+    visits = "public.visits"
 
     def destination(self):
         return self.login("copy") | {"settings": QUICK_AUDIT}
