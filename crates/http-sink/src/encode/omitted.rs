@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use highwater_cdc::decode::{ChangeEvent, Image, Operation};
+use highwater_connector::remedy::internal::DISCARDS;
 
 /// The end of every source's default placeholder.
 const PLACEHOLDER_END: &str = "_unavailable_value\"";
@@ -96,7 +97,7 @@ impl PartialRows {
             "a row of {table} replaced its document without the omitted values of {columns}, so \
              make the source log whole rows (REPLICA IDENTITY FULL in PostgreSQL, \
              binlog_row_image=FULL in MySQL, supplemental logging of all columns and \
-             cdc.lob.mode=reselect in Oracle), and request a snapshot of the table"
+             cdc.lob.mode=reselect in Oracle), and request a snapshot of the table, {DISCARDS}"
         ))
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use highwater_cdc::rules::Warning;
 use highwater_cdc::rules::internal::ReplacingWebhook;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_connector::remedy::{Action, RESTART};
 use highwater_connector::{Finding, Severity};
 use tokio::time::timeout;
@@ -47,7 +48,10 @@ async fn of_partial_rows(herder: &Herder, plan: &Plan) -> Option<Finding> {
         "WEBHOOK_COPY_DIFFERS",
         format!("the webhook {what}"),
         "a document loses the values that an update omits",
-        "run the SQL in the warning, or change the method; then request a snapshot of those tables",
+        format!(
+            "run the SQL in the warning, or change the method; then request a snapshot of those \
+             tables, {DISCARDS}"
+        ),
     ))
 }
 

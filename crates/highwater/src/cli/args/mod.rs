@@ -161,7 +161,7 @@ pub(crate) enum Command {
     },
     /// Snapshot tables of a database or ServiceNow source while its changes keep flowing.
     ///
-    /// Without a table, shows the progress of the connector's snapshots.
+    /// A copy discards the rows that only it has. Without a table, shows the progress of the connector's snapshots.
     Snapshot(SnapshotArguments),
     /// Show each change of one row, with its time, its transaction and the columns that differ.
     ///
