@@ -283,7 +283,8 @@ class Long(Case):
         self.write("hidden", category="x")
         self.replicate()
         self.instance.steer("switches", {"hidden_rows": {"incident": "category=x"}})
-        self.server.rest("POST", "/highwater/v1/connectors/servicenow/snapshots?automatic=gap", {"tables": ["incident"]})
+        route = "/highwater/v1/connectors/servicenow/snapshots?automatic=gap"
+        self.server.rest("POST", route, {"tables": ["incident"]})
 
         arguments = "replicate", self.source, self.target, "--tables", "incident", "--until-caught-up", *SETTINGS
         self.assertIn("highwater pipeline repair servicenow", self.highwater(*arguments, succeeds=False))
