@@ -1,6 +1,7 @@
 //! The counters and warnings that the database writer reports to its sink task.
 
 use highwater_connector::Fact;
+use highwater_connector::remedy::internal::DISCARDS;
 use highwater_destination::internal::{
     KeptRows, REPAIRED_ROWS_FACT, SWEPT_ROWS_FACT, kept_rows_facts,
 };
@@ -101,8 +102,8 @@ impl Status {
             count => format!(" ({count} more tables are incomplete)"),
         };
         Some(format!(
-            "table {table} {cause}{others}; check the copy with highwater verify, and repair it with highwater \
-             snapshot. If the topic does not mark the end of that snapshot, then run {}",
+            "table {table} {cause}{others}; check the copy with highwater verify, and repair it with a snapshot, \
+             {DISCARDS}: highwater snapshot. If the topic does not mark the end of that snapshot, then run {}",
             dismissal(table)
         ))
     }
