@@ -219,12 +219,17 @@ class Postgres(RecoverTest):
             self.assertIn("has caught up", self.replicate())
         self.assertEqual(self.reasons(), ["automatic recovery: PG_SLOT_LOST"])
 
+    def has_expired(self, text):
+        # The read fails if retention deletes the records under it.
+        done = self.server.run("highwater topic read shop")
+        return done.returncode == 0 and text not in done.stdout
+
     def outlast_retention(self):
         self.command("highwater connector stop shop-sink")
         self.write("DELETE FROM orders WHERE id = 1; INSERT INTO orders VALUES (50, 424242)")
         self.wait("the row is in the log", lambda: "424242" in self.command("highwater topic read shop"))
         self.command("highwater topic set shop retention.ms=1")
-        self.wait("retention deletes it", lambda: "424242" not in self.command("highwater topic read shop"))
+        self.wait("retention deletes it", lambda: self.has_expired("424242"))
         self.command("highwater topic set shop retention.ms=-1")
         self.resume("shop-sink")
 

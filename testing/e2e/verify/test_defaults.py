@@ -112,7 +112,8 @@ class Defaults(ReplicateTest):
         self.start("postgres mysql", ROWS + "CREATE TABLE e (id int PRIMARY KEY)")
         self.catch_up("ALTER TABLE e ADD until timestamp DEFAULT 'infinity'")
         self.source.run("ALTER TABLE t ADD until timestamp DEFAULT 'infinity'")
-        self.assertIn("snapshot", self.replicate(self.source, self.target, self.flags, exit_code=1))
+        printed = self.replicate(self.source, self.target, self.flags, exit_code=1)
+        self.assertIn("does not fit column until", printed)
 
     def test_a_default_that_a_removed_transform_passed_over_is_reported(self) -> None:
         settings = {
